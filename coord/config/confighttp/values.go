@@ -1,15 +1,22 @@
 package confighttp
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/versions"
@@ -21,6 +28,9 @@ import (
 
 // maxListingSize limits the paths and the complete values of a listing, in bytes.
 const maxListingSize = tiers.MaxReadBytes
+
+// listingBufferSize is how many bytes of a listing are sent at a time.
+const listingBufferSize = 64 << 10
 
 // listing holds the readable values at and below a prefix, in one state of the replicated tree.
 // The chunks of its large values have not been fetched. They are immutable, so a later fetch still
@@ -136,6 +146,7 @@ func (h *Handler) readListing(ctx context.Context, prefix string) (listing, erro
 // unreadable znode, as a parent's Stat.NumChildren would.
 func (l *listing) collect(tier tiers.Tier, view *tiers.View) error {
 	var size int64
+	l.values = make([]storedVersion, 0, len(view.Children))
 	for i, path := range view.Children {
 		part := &view.Parts[i]
 		// Strata's own znodes are not configuration, and name paths regardless of their ACLs.
@@ -178,8 +189,11 @@ func (l *listing) collect(tier tiers.Tier, view *tiers.View) error {
 // never 0.
 func (l *listing) index() uint64 {
 	hash := sha256.New()
+	var line []byte
 	for i := range l.values {
-		fmt.Fprintf(hash, "%d %s\x00", int64(l.values[i].revision.Zxid), l.values[i].path)
+		line = strconv.AppendInt(line[:0], int64(l.values[i].revision.Zxid), 10)
+		line = append(append(append(line, ' '), l.values[i].path...), 0)
+		hash.Write(line)
 	}
 	return max(1, binary.BigEndian.Uint64(hash.Sum(nil))&longpoll.IndexMask)
 }
@@ -197,29 +211,78 @@ func (l *listing) jsonBody(ctx context.Context) (httpjson.Body, error) {
 	head := append(fields[:len(fields)-len("}")], ",\"values\":[\n"...)
 	const tail = "]}\n"
 
+	// A small value is encoded twice, so that the response needs no memory for its encoding.
+	var entry []byte
 	size := int64(len(head) + len(tail))
-	entries := make([]httpjson.Body, len(l.values))
+	streamed := make(map[int]httpjson.Body)
 	for i := range l.values {
-		end := ",\n"
-		if i == len(l.values)-1 {
-			end = "\n"
+		if v := &l.values[i]; v.isSmall() {
+			entry = v.appendEntry(entry[:0], l.separator(i))
+			size += int64(len(entry))
+			continue
 		}
-		if entries[i], err = l.values[i].jsonEntry(ctx, end); err != nil {
+		if streamed[i], err = l.values[i].jsonEntry(ctx, l.separator(i)); err != nil {
 			return httpjson.Body{}, err
 		}
-		size += entries[i].Size
+		size += streamed[i].Size
 	}
 
 	return httpjson.Body{ContentType: "application/json", Size: size, Write: func(w io.Writer) error {
-		out := &prefixWriter{w: w, prefix: head}
-		for _, entry := range entries {
-			if err := entry.Write(out); err != nil {
+		out := bufio.NewWriterSize(&prefixWriter{w: w, prefix: head}, int(min(size, listingBufferSize)))
+		for i := range l.values {
+			var err error
+			if body, ok := streamed[i]; ok {
+				err = body.Write(out)
+			} else {
+				_, err = out.Write(l.values[i].appendEntry(out.AvailableBuffer(), l.separator(i)))
+			}
+			if err != nil {
 				return err
 			}
 		}
-		_, err := io.WriteString(out, tail)
-		return err
+		_, _ = out.WriteString(tail) // Flush returns the error
+		return out.Flush()
 	}}, nil
+}
+
+// separator returns the text that follows the value at index i.
+func (l *listing) separator(i int) string {
+	if i == len(l.values)-1 {
+		return "\n"
+	}
+	return ",\n"
+}
+
+// isSmall reports whether v has no chunks, and can be escaped in one block.
+func (v *storedVersion) isSmall() bool {
+	_, chunked := large.Size(v.path, v.raw)
+	return !chunked && len(v.raw) <= textBlockSize
+}
+
+// appendEntry appends the output of jsonEntry for a small value, at a fraction of its cost.
+func (v *storedVersion) appendEntry(b []byte, end string) []byte {
+	b = appendQuoted(append(b, `{"path":`...), []byte(v.path))
+	b = v.revision.Time.UTC().AppendFormat(append(b, `,"time":"`...), time.RFC3339Nano)
+	b = strconv.AppendInt(append(b, `","size":`...), int64(v.revision.Size), 10)
+	if utf8.Valid(v.raw) {
+		b = appendQuoted(append(b, `,"value":`...), v.raw)
+	} else {
+		b = append(base64.StdEncoding.AppendEncode(append(b, `,"value_base64":"`...), v.raw), '"')
+	}
+	return append(append(b, '}'), end...)
+}
+
+// appendQuoted appends the JSON string that json.Marshal returns for text.
+func appendQuoted(b, text []byte) []byte {
+	// Only json.Marshal escapes these bytes, of which the last starts U+2028 and U+2029.
+	for _, special := range []byte("<>&\xe2") {
+		if bytes.IndexByte(text, special) >= 0 {
+			quoted, _ := json.Marshal(string(text)) // a string cannot fail
+			return append(b, quoted...)
+		}
+	}
+	b, _ = jsontext.AppendQuote(b, text) // replaces invalid UTF-8
+	return b
 }
 
 // jsonEntry prepares v as an element of a listing, followed by end.

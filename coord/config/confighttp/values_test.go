@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/largetest"
@@ -192,5 +193,40 @@ func TestListingHonorsContractsOfRoutes(t *testing.T) {
 				t.Errorf("GET = %d %s, want %d", w.Code, w.Body, c.want)
 			}
 		})
+	}
+}
+
+func TestListingEncodesValuesAsPackageJSONDoes(t *testing.T) {
+	var ascii []byte
+	for c := range byte(128) {
+		ascii = append(ascii, c)
+	}
+	values := []string{
+		"", "plain", string(ascii), string(ascii[:'&']), "\"\\\x7f", "<", ">", "&", "\u2028", "\u2029",
+		"é€\ufffd", "\xff", "a\xe2", strings.Repeat("<\n", 50<<10), strings.Repeat("\xff", 50<<10), "last",
+	}
+	f := newFixture(t)
+	var want []string
+	for i, value := range values {
+		path := fmt.Sprintf("%s/%02d<\"é", valuePath, i)
+		stat, err := config.Put(t.Context(), node{f.tree}, path, []byte(value), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := confighttp.ValueOf(path, &tiers.Revision{}, []byte(value))
+		entry, _ := json.Marshal(struct {
+			Path        string    `json:"path"`
+			Time        time.Time `json:"time"`
+			Size        int       `json:"size"`
+			Value       *string   `json:"value,omitempty"`
+			ValueBase64 []byte    `json:"value_base64,omitempty"`
+		}{path, time.UnixMilli(stat.Mtime).UTC(), len(value), v.Value, v.ValueBase64})
+		want = append(want, string(entry))
+	}
+
+	w := f.send(http.MethodGet, "values?", "")
+	parseListing(t, w)
+	if _, got, _ := strings.Cut(w.Body.String(), "\n"); got != strings.Join(want, ",\n")+"\n]}\n" {
+		t.Errorf("values = %.3000s, want %.3000s", got, strings.Join(want, ",\n"))
 	}
 }
