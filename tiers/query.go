@@ -78,7 +78,8 @@ type Query struct {
 	// AtLeast delays the read until this zxid has been applied locally, or until the context is
 	// done.
 	AtLeast Zxid
-	// Revision is the [Revision.Number] of the version to read with WantRevision.
+	// Revision is the [Revision.Number] of the version to read with WantRevision. With WantHistory,
+	// it is 0 or a zxid. A tier may end the list at the first version that is not newer than that.
 	Revision int64
 	Parts    []Part // the reads of WantParts
 	// Contender, if not empty, lets a [Contract.Linearizable] tier shorten the result of

@@ -110,7 +110,7 @@ func currentVersion(
 	if _, err := c.Refusal(&set); err != nil {
 		return tiers.Revision{}, tiers.Stat{}, err
 	}
-	v, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+	v, err := versions.ReadLatest(ctx, node, versions.Newest(path, as...))
 	// The history omits an ephemeral znode, and so can end with the deletion of its predecessor.
 	if err == nil && len(v.History) > 0 && v.Stat.EphemeralOwner == 0 {
 		current := v.History[0]

@@ -147,8 +147,7 @@ func rollback(
 	t := &writer{node.Tier(), message, as}
 	var attempts retry.Attempts
 	for {
-		now, err := versions.ReadLatest(ctx, node,
-			tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+		now, err := versions.ReadLatest(ctx, node, versions.Newest(path, as...))
 		if err != nil {
 			return 0, attempts.Explain(ctx, err)
 		}

@@ -252,12 +252,20 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 		return int64(stat.Version) // no history can contain the znode
 	}
 	var history tiers.View
+	q := versions.Since(path, stat.Mzxid)
 	err := withQuorum(ctx, node, path, func(ctx context.Context) (err error) {
-		history, err = latestHistory(ctx, node, path)
+		// Any replica that has applied the write knows its number.
+		local := q
+		local.Prefix = true
+		history, err = node.Tier().Read(ctx, local)
+		if history.Zxid < stat.Mzxid || isUnreachable(err) {
+			history, err = versions.ReadLatest(ctx, node, q)
+		}
+		history = alignWithZnode(history)
 		return err
 	})
 	if errors.Is(err, errNoQuorum) {
-		history, err = localHistory(ctx, node, path)
+		history, err = localHistory(ctx, node, q)
 	}
 
 	if r, listed := revisionOf(history.History, stat); listed {

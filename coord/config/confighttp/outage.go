@@ -100,7 +100,7 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 	}
 	v := storedVersion{tier: tier, path: path, staleness: view.Staleness}
 
-	history, err := localHistory(ctx, h.cfg.Node, path)
+	history, err := localHistory(ctx, h.cfg.Node, versions.Since(path, view.Stat.Mzxid))
 	if err != nil && !isUnreachable(err) {
 		return storedVersion{}, err
 	}
@@ -125,14 +125,14 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 	return v, nil
 }
 
-// localHistory reads the history of path from the replica of a member without a quorum.
-func localHistory(ctx context.Context, node config.Node, path string) (tiers.View, error) {
+// localHistory reads a history from the replica of a member without a quorum.
+func localHistory(ctx context.Context, node config.Node, q tiers.Query) (tiers.View, error) {
 	if isDisconnected(node) {
 		return tiers.View{}, errNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, localHistoryTimeout)
 	defer cancel()
-	view, err := versions.ReadLocal(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory})
+	view, err := versions.ReadLocal(ctx, node, q)
 	return alignWithZnode(view), err
 }
 

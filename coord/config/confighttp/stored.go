@@ -48,14 +48,24 @@ func (h *Handler) openCurrent(ctx context.Context, path string) (storedVersion, 
 	if len(view.History) == 0 {
 		return storedVersion{}, &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
 	}
-	v, err := h.openVersion(ctx, path, view.History[0].Number)
+
+	// The history has identified the current data, so any replica or cache that has it will do.
+	v := storedVersion{
+		tier: h.cfg.Node.Tier(), path: path, revision: view.History[0], staleness: view.Staleness,
+	}
+	local, err := v.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Prefix: true})
+	if err == nil && local.Stat.Mzxid == v.revision.Zxid && !v.revision.Deleted {
+		v.raw, v.revision.Size = local.Data, completeSize(path, local.Data)
+		return v, nil
+	}
+	v, err = h.openVersion(ctx, path, view.History[0].Number)
 	v.revision.Zxid, v.staleness = view.History[0].Zxid, max(v.staleness, view.Staleness)
 	return v, err
 }
 
-// latestHistory reads the history of path with versions.ReadLatest.
+// latestHistory reads the newest version of path with versions.ReadLatest.
 func latestHistory(ctx context.Context, node config.Node, path string) (tiers.View, error) {
-	view, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory})
+	view, err := versions.ReadLatest(ctx, node, versions.Newest(path))
 	return alignWithZnode(view), err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -131,8 +132,10 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		return s, &tiers.ContractError{Tier: c.Tier, Path: path, What: "a release",
 			Hint: "route the path to the readonly or the strong tier"}
 	}
+	newest := versions.Newest(path)
+	newest.Fresh = true
 	for range maxReadAttempts {
-		log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
+		log, err := t.Read(ctx, newest)
 		s.Before = tiers.Revision{Number: None}
 		s.Forgets = errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract)
 		switch {

@@ -6,11 +6,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
+
+// Since returns the query for the versions of path from the one that was current at zxid onward.
+// The result may have older versions too.
+func Since(path string, zxid tiers.Zxid, as ...tiers.Identity) tiers.Query {
+	return tiers.Query{Path: path, Want: tiers.WantHistory, Revision: int64(zxid), Caller: as}
+}
+
+// Newest is like [Since] for a caller that needs only the first entry of the history.
+func Newest(path string, as ...tiers.Identity) tiers.Query { return Since(path, math.MaxInt64, as...) }
 
 // Read reads one version like config.At. For a value that is stored in chunks, it returns the
 // manifest that refers to them instead of the content.

@@ -31,7 +31,7 @@ func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
 	s, v, err := t.loadHistory(q)
 	if err == nil {
 		if q.Want == tiers.WantHistory {
-			err = s.listVersions(&v)
+			err = s.listVersions(tiers.Zxid(q.Revision), &v)
 		} else {
 			err = s.readVersion(q.Revision, &v)
 		}
@@ -116,14 +116,20 @@ func (s *historyView) mayRead(r *revision, present bool) bool {
 		s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
-// listVersions fills v.History with the versions that the caller may read, newest first.
-func (s *historyView) listVersions(v *tiers.View) error {
-	v.History = make([]tiers.Revision, 0, 1+len(s.old))
+// listVersions fills v.History with the versions that the caller may read, newest first. Unless
+// asOf is 0, it stops after the first one that is not newer than asOf.
+func (s *historyView) listVersions(asOf tiers.Zxid, v *tiers.View) error {
+	if asOf == 0 {
+		v.History = make([]tiers.Revision, 0, 1+len(s.old))
+	}
 	if s.mayRead(&s.now, true) {
 		v.History = append(v.History, s.now.public())
 	}
 	next := s.now.author
 	for i := len(s.old) - 1; i >= 0; i-- {
+		if n := len(v.History); asOf != 0 && n > 0 && v.History[n-1].Zxid <= asOf {
+			break
+		}
 		r, _, _ := s.old[i].revision(next)
 		next = r.author
 		if s.mayRead(&r, false) {
