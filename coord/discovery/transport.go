@@ -62,7 +62,11 @@ type Transport struct {
 	// Port names the HTTP port in Instance.Ports. Instances without it are skipped. If empty,
 	// Instance.Addr is used.
 	Port string
-	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
+	// Base sends the requests to the chosen instances. If it is nil, the Watcher's first request
+	// copies http.DefaultTransport, and the copy keeps up to 10,000 idle connections, 256 per
+	// instance. If the application has changed that transport's type or MaxIdleConns, it is used
+	// as it is.
+	//
 	// Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper
 	// VerifyAddress leaves the verification of certificates to Base, which by default verifies the
@@ -101,9 +105,8 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		send := roundtrip.Attempt{Addr: i.AddrOf(t.Port)}
-		if !t.VerifyAddress {
-			send.Pools = &t.Service.pools
+		send := roundtrip.Attempt{
+			Addr: i.AddrOf(t.Port), Pools: &t.Service.pools, VerifyName: !t.VerifyAddress,
 		}
 		if call.Replayable() {
 			send.Guard = func(cancel context.CancelCauseFunc) func() { return t.guard(i, cancel) }

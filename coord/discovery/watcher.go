@@ -35,7 +35,7 @@ type Watcher struct {
 	events    *events    // the watch on the service and its settings
 	confirmer *confirmer // nil without Confirm
 	contexts  instanceContexts
-	pools     roundtrip.Pools // the HTTPS connections of all Transports for the service
+	pools     roundtrip.Pools // the connections of all Transports for the service
 
 	// The following fields need no lock: only Follow uses them at first, and then only the run
 	// goroutine.

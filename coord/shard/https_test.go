@@ -64,6 +64,9 @@ func (w *web) serveTLS(names ...string) *tlsServer {
 		ErrorLog:  slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			s.requests.Add(1)
+			if r.URL.Query().Has("delay") {
+				time.Sleep(time.Second)
+			}
 			if to := r.URL.Query().Get("redirect"); to != "" {
 				http.Redirect(w, r, to, http.StatusTemporaryRedirect)
 				return

@@ -19,7 +19,7 @@ const maxDeliveries = 2
 
 // Call is one request and the history of its attempts. It is not safe for concurrent use.
 type Call struct {
-	base    http.RoundTripper
+	base    http.RoundTripper // may be nil
 	request *http.Request
 
 	bodyUsed     bool      // an attempt has consumed request.Body
@@ -46,7 +46,7 @@ func NewCall(base http.RoundTripper, r *http.Request) *Call {
 	if !nested {
 		h = new(history)
 	}
-	return &Call{base: Base(base), request: r, history: h}
+	return &Call{base: base, request: r, history: h}
 }
 
 // Base returns base, or http.DefaultTransport if base is nil.
@@ -68,9 +68,11 @@ func CloseIdleConnections(base http.RoundTripper) {
 type Attempt struct {
 	// Addr replaces the host in the URL. The Host header is kept unless a proxy would route by it.
 	Addr string
-	// Pools, if set along with Addr, makes an HTTPS request to an IP address verify the name that
-	// Addr replaces.
+	// Pools, if set along with Addr, holds the connections that the base transport cannot.
 	Pools *Pools
+	// VerifyName makes an HTTPS request to an IP address verify the name that Addr replaces. It
+	// requires Pools.
+	VerifyName bool
 	// Header replaces the request's headers that have the same canonical names. A name without
 	// values removes the header.
 	Header http.Header
@@ -118,7 +120,7 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 
 	cause := context.Cause(ctx)
 	c.unverifiable = errors.Is(err, errCannotVerify)
-	_, direct := c.base.(*http.Transport)
+	_, direct := Base(c.base).(*http.Transport)
 	nestedUnsent := c.attempts.Load() > number && c.deliveries.Load() == delivered
 	standard := direct || nestedUnsent
 	c.unconnected = err != nil && progress.failedToConnect(err, standard, cause != nil)

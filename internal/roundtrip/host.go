@@ -53,7 +53,7 @@ func address(base http.RoundTripper, r *http.Request, a Attempt) *http.Request {
 	host, readdressed := serviceHost(r)
 	if a.Addr != "" {
 		d := destination{addr: a.Addr, host: host, pools: a.Pools}
-		if a.Pools != nil {
+		if a.VerifyName {
 			d.serverName = serviceName(r)
 		}
 		r = r.WithContext(context.WithValue(r.Context(), destinationKey{}, d))
@@ -73,7 +73,7 @@ func address(base http.RoundTripper, r *http.Request, a Attempt) *http.Request {
 // type is assumed to use the environment's proxy, as http.DefaultTransport does.
 func proxyRoutesByHost(base http.RoundTripper, r *http.Request) bool {
 	choose := http.ProxyFromEnvironment
-	if t, ok := base.(*http.Transport); ok {
+	if t, ok := Base(base).(*http.Transport); ok {
 		choose = t.Proxy
 	}
 	if choose == nil || r.URL.Scheme != "http" {
@@ -98,7 +98,6 @@ func restoreLocation(sent *http.Request, response *http.Response) {
 
 // Forward sends a request that the transport does not apply to, unchanged.
 func Forward(base http.RoundTripper, r *http.Request) (*http.Response, error) {
-	base = Base(base)
 	if _, readdressed := serviceHost(r); !readdressed {
 		return send(base, r)
 	}

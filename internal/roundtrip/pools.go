@@ -14,8 +14,12 @@ import (
 	"sync"
 )
 
-// Pools makes HTTPS requests to a service's instances verify the service's name. The zero value is
-// ready to use, and its methods may be called concurrently.
+// Pools holds the connections to a service's instances that the base transport cannot hold. The
+// zero value is ready to use, and its methods may be called concurrently.
+//
+// http.DefaultTransport keeps 100 idle connections, and two per host. Requests rotate over the
+// instances, so with more than 100, each connection would be evicted before its next use. If there
+// is no base transport, Pools therefore provides a copy of the default one with higher limits.
 //
 // net/http verifies the host in the URL, which a transport has replaced with an instance's address.
 // IP addresses are reused, so a certificate for one does not identify the service. net/http can
@@ -33,12 +37,19 @@ type Pools struct {
 
 type poolKey struct {
 	base       *http.Transport
-	serverName string
+	serverName string // empty for the copy of http.DefaultTransport
 }
 
 // maxPools limits the copies in one Pools, because a shard.Transport accepts any host in a URL, and
 // an application may create a base transport for each request.
 const maxPools = 64
+
+// The limits on the idle connections of http.DefaultTransport, and of its copy.
+const (
+	standardMaxIdle = 100
+	maxIdle         = 10_000
+	maxIdlePerHost  = 256
+)
 
 // Nestable marks, by being embedded, a transport that sends all requests through this package.
 type Nestable struct{}
@@ -52,9 +63,12 @@ func cannotVerify(name, cause string) error {
 		name, errCannotVerify, cause)
 }
 
-// send passes r to base, or to the copy of base that verifies the name of r's service.
+// send passes r to base, which may be nil, or to the copy of base that r's service needs.
 func send(base http.RoundTripper, r *http.Request) (*http.Response, error) {
 	d, _ := destinationOf(r)
+	if base == nil {
+		base = d.pools.defaultTransport(r.URL.Scheme)
+	}
 	_, nested := base.(interface{ nestable() })
 	if nested || d.serverName == "" || r.URL.Scheme != "https" || !isIP(r.URL.Hostname()) {
 		return base.RoundTrip(r)
@@ -79,6 +93,19 @@ func isIP(host string) bool {
 	return err == nil
 }
 
+// defaultTransport returns the transport that replaces a nil base. That is http.DefaultTransport
+// itself if p is nil, if the application has set its own limit, or if a copy would behave
+// differently. For example, a copy lacks the schemes that RegisterProtocol has added.
+func (p *Pools) defaultTransport(scheme string) http.RoundTripper {
+	base, ok := http.DefaultTransport.(*http.Transport)
+	if p != nil && ok && base.MaxIdleConns == standardMaxIdle && (scheme == "http" || scheme == "https") {
+		if t, err := p.transportFor(base, ""); err == nil {
+			return t
+		}
+	}
+	return http.DefaultTransport
+}
+
 // transportFor returns the transport that sends the requests for a service in place of base.
 func (p *Pools) transportFor(base http.RoundTripper, serverName string) (*http.Transport, error) {
 	standard, ok := base.(*http.Transport)
@@ -92,7 +119,7 @@ func (p *Pools) transportFor(base http.RoundTripper, serverName string) (*http.T
 		p.mu.Unlock()
 		return t, nil
 	}
-	t, err := copyWithServerName(standard, serverName)
+	t, err := copyTransport(standard, serverName)
 	var evicted *http.Transport
 	if err == nil {
 		evicted = p.add(key, t)
@@ -121,18 +148,23 @@ func (p *Pools) add(key poolKey, t *http.Transport) (evicted *http.Transport) {
 	return evicted
 }
 
-// copyWithServerName returns a copy of base that verifies serverName and shares no connections with
-// base. It returns base itself if that has a ServerName.
-func copyWithServerName(base *http.Transport, serverName string) (*http.Transport, error) {
+// copyTransport returns a copy of base that shares no connections with it. If serverName is empty,
+// the copy keeps more idle connections. Otherwise it verifies that name, or is base itself if that
+// has a ServerName.
+func copyTransport(base *http.Transport, serverName string) (*http.Transport, error) {
 	t := base.Clone() // first, because it waits until base has finished writing its own fields
 	t.TLSClientConfig = cmp.Or(t.TLSClientConfig, new(tls.Config))
 	switch {
+	case serverName == "":
+		t.MaxIdleConns = maxIdle
+		t.MaxIdleConnsPerHost = cmp.Or(t.MaxIdleConnsPerHost, maxIdlePerHost)
 	case t.TLSClientConfig.ServerName != "":
 		return base, nil
 	case t.DialTLSContext != nil || t.DialTLS != nil: //nolint:staticcheck // net/http still calls it
 		return nil, cannotVerify(serverName, "Base makes its own TLS connections: use DialContext and TLSClientConfig instead of DialTLSContext")
+	default:
+		t.TLSClientConfig.ServerName = serverName
 	}
-	t.TLSClientConfig.ServerName = serverName
 
 	// Let net/http set up HTTP/2 anew. A copied hook would add connections to the pool of base, and
 	// a copy without a hook would offer the protocol but be unable to use it.
@@ -143,7 +175,7 @@ func copyWithServerName(base *http.Transport, serverName string) (*http.Transpor
 		t.TLSNextProto, t.ForceAttemptHTTP2 = nil, true
 	}
 
-	if choose := t.Proxy; choose != nil {
+	if choose := t.Proxy; choose != nil && serverName != "" {
 		t.Proxy = func(r *http.Request) (*url.URL, error) {
 			proxy, err := choose(r)
 			if proxy != nil && proxy.Scheme == "https" {
