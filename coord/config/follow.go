@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -85,13 +85,13 @@ func (v *Value[T]) pollInterval() time.Duration { return v.staleAfter() / 5 }
 // spread the load of many clients. A check by one value of a Group covers the others, so the delay
 // counts from the latest such check, whichever value made it.
 func (v *Value[T]) nextPollDelay() time.Duration {
-	d := v.pollInterval()*3/4 + rand.N(v.pollInterval()/2)
+	earliest := v.pollInterval() * 3 / 4
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if age := v.known.age(time.Now()); age < v.pollInterval()*3/4 {
-		return d - age
+	if age := v.known.age(time.Now()); age < earliest {
+		earliest -= age
 	}
-	return d
+	return align.Batch(earliest, v.pollInterval()/2)
 }
 
 // timeUntilStale returns the time until the value becomes stale or exceeds its WithMaxAge limit,

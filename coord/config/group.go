@@ -28,6 +28,7 @@ type Group struct {
 	plans *plans
 
 	snapshotting chan struct{} // semaphore: concurrent calls of Snapshot share one verification
+	polling      chan struct{} // semaphore: values that wake together share one read
 
 	mu       sync.Mutex
 	values   map[reporter]struct{} // the open values; guarded by mu
@@ -49,7 +50,8 @@ type reporter interface {
 // NewGroup returns an empty Group whose values are read through node.
 func NewGroup(node Node) *Group {
 	return &Group{node: node, plans: newPlans(node), values: make(map[reporter]struct{}),
-		snapshotting: make(chan struct{}, 1), confirmed: make(map[tiers.Contract]time.Time)}
+		snapshotting: make(chan struct{}, 1), polling: make(chan struct{}, 1),
+		confirmed: make(map[tiers.Contract]time.Time)}
 }
 
 // Tier implements [Node], so that a Group can be passed to [Bind].

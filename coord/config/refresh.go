@@ -31,16 +31,26 @@ const directReadInterval = 30 * time.Second
 // reads its own znode, because members may withhold events about protected znodes from agents.
 func (v *Value[T]) refresh(ctx context.Context) error {
 	c := v.tier.Contract(v.path)
-	now := time.Now()
 	v.mu.Lock()
 	alone := v.group == nil || !c.ReplicatedZxids || len(v.identities) > 0 || !v.isUnchanged(&c) ||
-		now.Sub(v.lastDirectRead) >= directReadInterval
+		time.Since(v.lastDirectRead) >= directReadInterval
+	v.mu.Unlock()
+	if alone {
+		return v.read(ctx)
+	}
+
+	// Another value's read probably confirms this one, but it may be blocked on a different tier.
+	select {
+	case v.group.polling <- struct{}{}:
+		defer func() { <-v.group.polling }()
+	case <-time.After(v.pollInterval() / 4):
+	case <-ctx.Done():
+	}
+	now := time.Now()
+	v.mu.Lock()
 	recent := v.known.age(now) < v.pollInterval()*3/4
 	v.mu.Unlock()
-	switch {
-	case alone:
-		return v.read(ctx)
-	case recent: // another value in the group has just confirmed this one
+	if recent {
 		return nil
 	}
 	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantNothing})

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -37,7 +37,7 @@ type staleError struct{ error }
 
 func (e staleError) Unwrap() error { return e.error }
 
-func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
+func jitter(d time.Duration) time.Duration { return align.Batch(d*3/4, d/2) }
 
 func (w *Watcher) nextPoll() time.Duration {
 	if w.builder.settings.failClosed {

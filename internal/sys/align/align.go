@@ -3,11 +3,12 @@
 // An idle process spends most of its CPU time on waking up, not on the work that it then does.
 // Loops that use this package wake up together whenever their periods have a common multiple. Use
 // it for loops that run while the process is idle, with a period that is a multiple of 100 ms,
-// or better of 200 ms. Do not use it for retries, or for requests that many clients send to one
-// server.
+// or better of 200 ms. Do not use it for retries. For requests that many clients send to one
+// server, use only [Batch].
 package align
 
 import (
+	"math/bits"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -25,6 +26,20 @@ func Until(period time.Duration) time.Duration {
 func Jitter(mean time.Duration) time.Duration {
 	step := max(mean/10, 1)
 	return Until(step) + (5+rand.N[time.Duration](10))*step
+}
+
+// phase offsets the times of Batch from those of other processes. It never changes.
+var phase = rand.Uint64()
+
+// Batch returns a random delay between earliest and earliest+window, with its mean in the middle.
+// The window must be at least 2 ns. Any number of loops that use Batch wake the process at most
+// four times per window, and at other times than they wake other processes.
+func Batch(earliest, window time.Duration) time.Duration {
+	// With powers of two, the times of a longer window are among those of a shorter one.
+	step := time.Duration(1) << bits.Len64(uint64(window/4))
+	delay := earliest + step + rand.N(window-step)
+	end := uint64(time.Now().Add(delay).UnixNano())
+	return delay - time.Duration((end+phase)%uint64(step))
 }
 
 // A Ticker is like a [time.Ticker] whose ticks fall on multiples of its period. The first tick can

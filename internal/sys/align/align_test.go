@@ -67,3 +67,27 @@ func TestJitterEndsOnTenthsOfMean(t *testing.T) {
 		}
 	})
 }
+
+func TestBatchKeepsRangeAndMeanWithFewDistinctTimes(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const loops, earliest, window = 20_000, 750 * ms, 500 * ms
+		start := time.Now()
+		ends := make(map[time.Duration]bool)
+		var sum time.Duration
+		for range loops {
+			time.Sleep(ms)
+			delay := align.Batch(earliest, window)
+			if delay < earliest || delay > earliest+window {
+				t.Fatalf("Batch = %v, want from %v to %v", delay, earliest, earliest+window)
+			}
+			sum += delay
+			ends[time.Since(start)+delay] = true
+		}
+		if got, want := sum/loops, earliest+window/2; (got - want).Abs() > 10*ms {
+			t.Errorf("mean delay = %v, want %v", got, want)
+		}
+		if limit := 4 * int(time.Since(start)/window+1); len(ends) > limit || len(ends) < limit/2 {
+			t.Errorf("distinct wake-ups = %d, want from %d to %d", len(ends), limit/2, limit)
+		}
+	})
+}
