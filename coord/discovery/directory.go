@@ -25,6 +25,8 @@ const (
 	emptyFor = time.Minute
 	// evictInterval is how often a Directory looks for idle services to evict.
 	evictInterval = 30 * time.Second
+	// evictionSample is how many idle services a full Directory compares to choose one to evict.
+	evictionSample = 64
 )
 
 // Directory watches the services below one path, starting a [Watcher] for each on first use and
@@ -173,13 +175,20 @@ func (d *Directory) take(name, path string) (*followed, error) {
 	return f, nil
 }
 
-// evictOldest drops the least recently used idle service, and reports whether there was one. The
-// caller must hold d.mu.
+// evictOldest drops the least recently used of a random sample of idle services, and reports
+// whether there was one. The caller must hold d.mu.
 func (d *Directory) evictOldest() bool {
-	oldest := ""
+	oldest, sampled := "", 0
 	for name, f := range d.all {
-		if f.users == 0 && (oldest == "" || f.last.Before(d.all[oldest].last)) {
+		if f.users > 0 {
+			continue
+		}
+		if oldest == "" || f.last.Before(d.all[oldest].last) {
 			oldest = name
+		}
+		sampled++
+		if sampled == evictionSample {
+			break
 		}
 	}
 	if oldest == "" {

@@ -25,7 +25,7 @@ type Config struct {
 	Dir string
 	// Options are passed to discovery.Follow for each service.
 	Options []discovery.Option
-	// Most is the maximum number of services watched at a time. The default is 1000.
+	// Most is the maximum number of services watched at a time. The default is 20,000.
 	Most int
 	// OnUnreadable, if not nil, is called when a path is added to [Catalog.Unreadable]. It may be
 	// called concurrently.
@@ -34,7 +34,7 @@ type Config struct {
 
 const (
 	defaultDir  = "/services"
-	defaultMost = 1000
+	defaultMost = 20_000
 	// aclCheckInterval is how often the ACLs of the watched services are checked.
 	aclCheckInterval = 30 * time.Second
 	// aclCheckTimeout limits the ACL check of one service.

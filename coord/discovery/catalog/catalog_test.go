@@ -232,3 +232,27 @@ func TestInstanceACLChangeTakesEffectWithin30Seconds(t *testing.T) {
 		}
 	})
 }
+
+func TestThousandsOfServicesStayWatchedUntilDeleted(t *testing.T) {
+	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
+		const services = 1200
+		for i := range services {
+			name := fmt.Sprint("s", i)
+			x.do(create("/services/"+name, ""), create("/services/"+name+"/1:1", ""))
+			instancesOf(t, c, name)
+			if _, err := c.Service(t.Context(), "unknown-"+name); !errors.Is(err, catalog.ErrNoService) {
+				t.Fatalf("Service(unknown-%s) = %v, want ErrNoService", name, err)
+			}
+		}
+		if got := len(c.Followed()); got != services {
+			t.Errorf("watched services = %d, want %d", got, services)
+		}
+		for i := range services {
+			x.do(remove(fmt.Sprint("/services/s", i, "/1:1")), remove(fmt.Sprint("/services/s", i)))
+		}
+		<-time.After(2 * time.Minute)
+		if got := len(c.Followed()); got != 0 {
+			t.Errorf("watched services after their deletion = %d, want 0", got)
+		}
+	})
+}
