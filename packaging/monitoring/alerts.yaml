@@ -265,6 +265,24 @@ groups:
           summary: "service {{ $labels.service }} has no passing instances"
           description: 'Run "strata services" to see the state of each instance and its cause.'
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty
+      # The series of a service disappear with its last instance, so the rule reads their history at
+      # each member that is still scraped. A member exports only 100 services. If it has more, a missing
+      # series proves nothing, and its last value counts instead.
+      - alert: StrataServiceLost
+        expr: >-
+          group by (job, service) (label_replace(
+          max_over_time(strata_discovery_instances{state=~"passing|warning", service!~"[(]protected.*", exported_service!~"[(]protected.*"}[1h]) > 0
+          and on (job, instance) strata_discovery_services
+          unless on (job, instance) instance:strata_agent:info
+          unless ignoring (state) (last_over_time(strata_discovery_instances[1h]) > 0 and on (job, instance) strata_discovery_services > 100),
+          "service", "$1", "exported_service", "(.+)"))
+          unless on (job, service) label_replace(strata_discovery_instances > 0, "service", "$1", "exported_service", "(.+)")
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "service {{ $labels.service }} has lost all its instances"
+          description: Its instances have stopped, or their health checks have removed them. The alert resolves one hour after the last one was ready.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicelost
       - alert: StrataServiceKept
         expr: label_replace(strata_discovery_kept, "service", "$1", "exported_service", "(.+)") == 1
         for: 1m

@@ -228,6 +228,89 @@ tests:
               summary: 'service api has no passing instances'
               description: 'Run "strata services" to see the state of each instance and its cause.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty'
+  - name: StrataServiceLost lasts one hour, with one alert for all members
+    interval: 1m
+    input_series:
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_instances{job="strata", instance="two:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_services{job="strata", instance="one:8080"}', values: '1x5 0x80'}
+      - {series: 'strata_discovery_services{job="strata", instance="two:8080"}', values: '1x5 0x80'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: StrataServiceLost}
+      - eval_time: 8m
+        alertname: StrataServiceLost
+        exp_alerts:
+          - exp_labels: {job: 'strata', service: 'api', severity: 'warning'}
+            exp_annotations:
+              summary: 'service api has lost all its instances'
+              description: 'Its instances have stopped, or their health checks have removed them. The alert resolves one hour after the last one was ready.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicelost'
+      - eval_time: 64m
+        alertname: StrataServiceLost
+        exp_alerts:
+          - exp_labels: {job: 'strata', service: 'api', severity: 'warning'}
+            exp_annotations:
+              summary: 'service api has lost all its instances'
+              description: 'Its instances have stopped, or their health checks have removed them. The alert resolves one hour after the last one was ready.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicelost'
+      - {eval_time: 66m, alertname: StrataServiceLost}
+  - name: StrataServiceLost among many services, with a target label "service"
+    interval: 1m
+    input_series:
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="strata", exported_service="api", state="warning"}', values: '1x5 0 stale'}
+      - {series: 'strata_discovery_services{job="strata", instance="one:8080", service="strata"}', values: '500x20'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrataServiceLost
+        exp_alerts:
+          - exp_labels: {job: 'strata', service: 'api', severity: 'warning'}
+            exp_annotations:
+              summary: 'service api has lost all its instances'
+              description: 'Its instances have stopped, or their health checks have removed them. The alert resolves one hour after the last one was ready.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicelost'
+  - name: StrataServiceLost resolves when an instance registers
+    interval: 1m
+    input_series:
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="api", state="passing"}', values: '1x5 stale _x5 1x10'}
+      - {series: 'strata_discovery_services{job="strata", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: StrataServiceLost
+        exp_alerts:
+          - exp_labels: {job: 'strata', service: 'api', severity: 'warning'}
+            exp_annotations:
+              summary: 'service api has lost all its instances'
+              description: 'Its instances have stopped, or their health checks have removed them. The alert resolves one hour after the last one was ready.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicelost'
+      - {eval_time: 13m, alertname: StrataServiceLost}
+  - name: StrataServiceLost ignores services that are not lost
+    interval: 1m
+    input_series:
+      # One member restarts, and has not loaded the service yet.
+      - {series: 'strata_discovery_instances{job="strata-a", instance="one:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_services{job="strata-a", instance="one:8080"}', values: '1x20'}
+      - {series: 'strata_discovery_instances{job="strata-a", instance="two:8080", service="api", state="passing"}', values: '1x20'}
+      - {series: 'strata_discovery_services{job="strata-a", instance="two:8080"}', values: '1x20'}
+      # The only scrape target disappears.
+      - {series: 'strata_discovery_instances{job="strata-b", instance="one:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_services{job="strata-b", instance="one:8080"}', values: '1x5 stale'}
+      # An agent no longer watches the service.
+      - {series: 'strata_discovery_instances{job="strata-c", instance="one:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_services{job="strata-c", instance="one:8080"}', values: '1x20'}
+      - {series: 'strata_info{job="strata-c", instance="one:8080", role="agent"}', values: '1x20'}
+      # The service is no longer among the first 100.
+      - {series: 'strata_discovery_instances{job="strata-d", instance="one:8080", service="api", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_instances{job="strata-d", instance="one:8080", service="api", state="warning"}', values: '1 0x4 stale'}
+      - {series: 'strata_discovery_services{job="strata-d", instance="one:8080"}', values: '100x5 101x15'}
+      # A total of protected services disappears.
+      - {series: 'strata_discovery_instances{job="strata-e", instance="one:8080", service="(protected)", state="passing"}', values: '1x5 stale'}
+      - {series: 'strata_discovery_services{job="strata-e", instance="one:8080"}', values: '1x20'}
+      # StrataServiceEmpty reports a service whose instances are marked.
+      - {series: 'strata_discovery_instances{job="strata-f", instance="one:8080", service="api", state="passing"}', values: '1x5 0x15'}
+      - {series: 'strata_discovery_instances{job="strata-f", instance="one:8080", service="api", state="critical"}', values: '0x5 1x15'}
+      - {series: 'strata_discovery_services{job="strata-f", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: StrataServiceLost}
   - name: StrataServiceKept
     interval: 1m
     input_series:
@@ -646,6 +729,7 @@ tests:
       - {eval_time: 2m, alertname: StrataOverloaded}
       - {eval_time: 8m, alertname: StrataServicesKept}
       - {eval_time: 8m, alertname: StrataServiceEmpty}
+      - {eval_time: 8m, alertname: StrataServiceLost}
       - {eval_time: 8m, alertname: StrataServiceKept}
       - {eval_time: 8m, alertname: StrataShardsUnavailable}
       - {eval_time: 8m, alertname: StrataConfigurationOld}
