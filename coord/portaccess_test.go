@@ -198,3 +198,28 @@ func TestInitialRoutesAddToDefaultsOnlyInNewCluster(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyMemberThatOthersCanJoinWaitsAtFirstStart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		edit     func(*Config)
+		min, max time.Duration
+	}{
+		"plain":        {func(*Config) {}, 0, 50 * time.Millisecond},
+		"standalone":   {func(c *Config) { c.Standalone = true }, 0, 50 * time.Millisecond},
+		"insecure":     {func(c *Config) { c.InsecureMembers = true }, 1400 * time.Millisecond, 2 * time.Second},
+		"lists itself": {func(c *Config) { c.Join = []string{loneAddr} }, 1400 * time.Millisecond, 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				cfg := w.loneConfig()
+				c.edit(&cfg)
+				start := time.Now()
+				ready(t, openNode(t, cfg))
+				if took := time.Since(start); took < c.min || took > c.max {
+					t.Errorf("first start took %v of fake time, want from %v to %v", took, c.min, c.max)
+				}
+			})
+		})
+	}
+}

@@ -43,8 +43,9 @@ type elections struct {
 	memory    *memoryMonitor
 	placement *placement
 	transport *transport.Transport // set before Raft starts
-	opened    time.Time            // when Raft started
+	failed    notify.Signal        // wakes replaceLeaders
 
+	begun       atomic.Pointer[time.Time] // see begin; nil until Raft has started
 	preVoteTime atomic.Int64              // how long a quorum took to answer the latest pre-vote
 	campaigned  atomic.Pointer[time.Time] // when this member last started a campaign
 	starting    sync.Mutex                // held while a campaign is started; never awaited
@@ -52,7 +53,19 @@ type elections struct {
 }
 
 func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
-	return &elections{engine: e, space: s, memory: m, placement: &placement{engine: e, space: s}}
+	return &elections{
+		engine: e, space: s, memory: m, placement: &placement{engine: e, space: s},
+		failed: notify.NewSignal(),
+	}
+}
+
+// begin is called when Raft has started or has been bootstrapped. In both cases it has stored a
+// term, which must not count as a vote. The only voter of a cluster campaigns immediately.
+func (el *elections) begin() {
+	el.begun.Store(new(time.Now()))
+	if others, self := el.voters(); self && len(others) == 0 {
+		el.failed.Set()
+	}
 }
 
 // preVote is a voter's response to a pre-vote request.
@@ -91,8 +104,7 @@ const idleHeartbeats = 5
 func (el *elections) run(ctx context.Context) {
 	tick := time.NewTimer(align.Until(el.detector.interval))
 	defer tick.Stop()
-	failed := notify.NewSignal()
-	el.work.Go(func() { el.replaceLeaders(ctx, failed) })
+	el.work.Go(func() { el.replaceLeaders(ctx) })
 	el.work.Go(func() { el.placement.run(ctx) })
 	broken := notify.NewSignal() // set when the long poll to the leader returns
 	var held epoch               // the leader to which a long poll is pending
@@ -129,7 +141,7 @@ func (el *elections) run(ctx context.Context) {
 		if suspect, _ := el.detector.leaderFailed(e, now.Add(timeout/2)); !suspect || el.isLeader() {
 			continue
 		}
-		failed.Set()
+		el.failed.Set()
 		if e.leader == "" {
 			continue
 		}
@@ -163,9 +175,9 @@ func (el *elections) connectToVoters(leader string) {
 
 // replaceLeaders runs a pre-vote whenever it is woken and the leader has failed, until ctx is
 // canceled.
-func (el *elections) replaceLeaders(ctx context.Context, wake notify.Signal) {
+func (el *elections) replaceLeaders(ctx context.Context) {
 	backoff := retry.Backoff{Min: el.cfg.Heartbeat / 4, Max: 2 * el.cfg.Heartbeat}
-	for wake.Wait(ctx) == nil {
+	for el.failed.Wait(ctx) == nil {
 		e := el.epoch()
 		leaderDown, reason := el.leaderFailed(e)
 		others, self := el.voters()
@@ -208,7 +220,7 @@ func (el *elections) electionTime() time.Duration {
 // voting reports whether this member takes part in an election that is making progress.
 func (el *elections) voting() bool {
 	active := el.disk.Activity().Voted
-	if !active.After(el.opened) { // Raft stores its term when it starts
+	if begun := el.begun.Load(); begun != nil && !active.After(*begun) {
 		active = time.Time{}
 	}
 	if at := el.campaigned.Load(); at != nil && at.After(active) {

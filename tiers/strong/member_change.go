@@ -37,6 +37,7 @@ func (t *Tier) Bootstrap(voters []Server) error {
 	if err := t.await(t.raft.BootstrapCluster(c)); err != nil {
 		return fmt.Errorf("strong: bootstrap a cluster of %d voters: %w", len(voters), err)
 	}
+	t.elections.begin()
 	return nil
 }
 

@@ -1,10 +1,12 @@
 package storage
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -114,7 +116,7 @@ type lastSegment struct {
 	segmentScan
 	info   types.SegmentInfo
 	path   string
-	b      []byte // file contents; nil if raft-wal has yet to create the file
+	b      []byte // from readSegment; nil if raft-wal has yet to create the file
 	synced int    // offset up to which the file is known to be durable
 }
 
@@ -149,7 +151,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		if marked && flushed.segment == info.ID {
 			known = int(flushed.end)
 		}
-		b, err := os.ReadFile(path)
+		b, err := readSegment(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && tail && known == 0:
 			x.tail = lastSegment{info: info, path: path}
@@ -186,6 +188,34 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		x.first, x.last = 0, 0
 	}
 	return x, nil
+}
+
+// readSegment returns the contents of a segment, without the chunks at its end that it has found to
+// contain only zeros. Segments are preallocated, so those chunks are most of a short log.
+func readSegment(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	end, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, err
+	}
+	for chunk := make([]byte, zeroFillSize); end > 0; {
+		start := (end - 1) / zeroFillSize * zeroFillSize
+		n, err := f.ReadAt(chunk[:end-start], start)
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(chunk[:n], zeros[:n]) {
+			break
+		}
+		end = start
+	}
+	b := make([]byte, end)
+	_, err = f.ReadAt(b, 0)
+	return b, err
 }
 
 // repair fixes the end of the log before raft-wal opens it. It handles three cases that raft-wal

@@ -478,3 +478,27 @@ func TestZeroFillPreservesDataAndSize(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestReadSegmentOmitsOnlyChunksOfZerosAtItsEnd(t *testing.T) {
+	const size = 5 * zeroFillSize / 2
+	for name, c := range map[string]struct{ nonzeroAt, want int }{
+		"only zeros":         {-1, 0},
+		"first byte":         {0, zeroFillSize},
+		"end of a chunk":     {zeroFillSize - 1, zeroFillSize},
+		"start of a chunk":   {zeroFillSize, 2 * zeroFillSize},
+		"end of the segment": {size - 1, size},
+	} {
+		data := make([]byte, size)
+		if c.nonzeroAt >= 0 {
+			data[c.nonzeroAt] = 1
+		}
+		path := filepath.Join(t.TempDir(), "segment")
+		if err := os.WriteFile(path, data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		// A nil result would mean that the file is missing.
+		if got, err := readSegment(path); err != nil || got == nil || !bytes.Equal(got, data[:c.want]) {
+			t.Errorf("%s: readSegment = %d bytes, %v, want the first %d", name, len(got), err, c.want)
+		}
+	}
+}
