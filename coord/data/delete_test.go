@@ -128,7 +128,7 @@ func TestRecursiveDeleteBatchesAcrossDirectories(t *testing.T) {
 
 func TestRecursiveDeleteUsesTransactions(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
-		const children, maxWrites = 600, 5
+		const children, maxWrites = 1000, 5
 		for i := range children {
 			tr.put(fmt.Sprintf("/t/d/%d", i), "")
 		}

@@ -190,7 +190,7 @@ func (c *aclCommand) walk(
 		}
 		return readAll(ctx, t, tiers.Query{Want: tiers.WantChildren, Fresh: true}, paths)
 	}
-	paths, denied, err := walkTree(root, func(paths []string) (results []visitResult) {
+	paths, denied, err := walkTree(root, aclBatchSize, func(paths []string) (results []visitResult) {
 		before := list(paths)
 		errs := visit(paths)
 		for i, r := range list(paths) {

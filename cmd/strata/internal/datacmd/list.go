@@ -60,7 +60,7 @@ func (c *listCommand) listDescendants(
 		}
 		return visitResult{children: names, visitErr: err}
 	}
-	paths, denied, err := walkTree(root, listEach(ctx, t, visit))
+	paths, denied, err := walkTree(root, listBatchSize, listEach(ctx, t, visit))
 	if err != nil {
 		return err
 	} else if len(paths) == 0 {

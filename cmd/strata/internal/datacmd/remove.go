@@ -83,7 +83,7 @@ func (c *removeCommand) preview(
 		}
 		return visitResult{children: names, visitErr: err}
 	}
-	paths, denied, err := walkTree(root, listEach(ctx, t, visit))
+	paths, denied, err := walkTree(root, listBatchSize, listEach(ctx, t, visit))
 	switch {
 	case err != nil:
 		return err

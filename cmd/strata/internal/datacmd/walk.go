@@ -13,8 +13,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// walkBatchSize is the number of znodes that a recursive command visits together.
-const walkBatchSize = 256
+// These are the numbers of znodes that a recursive command visits together. The size of an ACL is
+// unknown until it is read, and ACLs may have to be written concurrently, so their batch is smaller.
+const listBatchSize, aclBatchSize = 1024, 256
 
 // visitResult is the result of visiting one znode and of listing its children.
 type visitResult struct {
@@ -54,13 +55,13 @@ func listEach(
 // the paths that were visited successfully, and those that denied the visit or the listing.
 // Descendants that are deleted meanwhile are ignored.
 func walkTree(
-	root string, visit func(paths []string) []visitResult,
+	root string, batchSize int, visit func(paths []string) []visitResult,
 ) (visited, denied []string, err error) {
 	if !tiers.ValidPath(root) {
 		return nil, nil, fmt.Errorf("invalid path %q: %s", root, pathcheck.Advice(root, "/config"))
 	}
 	for queue := []string{root}; len(queue) > 0 && err == nil; {
-		paths := queue[:min(len(queue), walkBatchSize)]
+		paths := queue[:min(len(queue), batchSize)]
 		queue = queue[len(paths):]
 		for i, r := range visit(paths) {
 			if r.visitErr == nil {
