@@ -35,6 +35,16 @@ http {
 }
 `
 
+// nginxSyncEntry is an agent's equivalent of the manual's settings for strata-sync@nginx.
+const nginxSyncEntry = `sync:
+  - files:
+      - /config/nginx=%[1]s/etc/nginx/nginx.conf
+      - "@%[1]s/etc/strata/upstreams.tmpl=%[1]s/etc/nginx/upstreams.conf"
+    check: nginx -t -c "$STRATA_FILE"
+    signal: HUP
+    pid-file: %[1]s/run/nginx.pid
+`
+
 // fileSyncExample returns the manual's text between two delimiters, with its paths moved to root.
 func fileSyncExample(t *testing.T, root, start, end string) string {
 	t.Helper()
@@ -69,7 +79,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 	}
 	writeFile(t, root+"/etc/nginx/mime.types", "types { text/plain txt; }")
 	writeFile(t, root+"/etc/strata/upstreams.tmpl", fileSyncExample(t, root, "```gotemplate\n", "```"))
-	writeFile(t, root+"/agent.yaml", fileSyncExample(t, root, "```yaml\n", "```"))
+	writeFile(t, root+"/agent.yaml", fmt.Sprintf(nginxSyncEntry, root))
 	setMain := func(version string) {
 		setSyncedValue(t, m, "/config/nginx", fmt.Sprintf(nginxConfig, root, addr, version))
 	}
@@ -95,7 +105,6 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 			return nil
 		})
 	}
-	setSyncedValue(t, m, "/config/app", "limit: 1")
 	setSyncedValue(t, m, "/config/limits", "connections: 10")
 	setMain("v1")
 	setBackend("blue")

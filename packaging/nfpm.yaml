@@ -20,6 +20,7 @@ contents:
   - {src: "${DIST}/completion/fish", dst: /usr/share/fish/vendor_completions.d/strata.fish, expand: true}
   - {src: packaging/systemd/strata.service, dst: /usr/lib/systemd/system/strata.service}
   - {src: packaging/systemd/strata-agent.service, dst: /usr/lib/systemd/system/strata-agent.service}
+  - {src: packaging/systemd/strata-sync@.service, dst: /usr/lib/systemd/system/strata-sync@.service}
   - {src: packaging/systemd/strata-backup.service, dst: /usr/lib/systemd/system/strata-backup.service}
   - {src: packaging/systemd/strata-backup.timer, dst: /usr/lib/systemd/system/strata-backup.timer}
   - {src: packaging/systemd/sysusers.conf, dst: /usr/lib/sysusers.d/strata.conf}

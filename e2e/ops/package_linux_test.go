@@ -3,8 +3,11 @@
 package ops
 
 import (
+	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/e2e/internal/guide"
@@ -113,6 +116,49 @@ func testBackupTimer(t *testing.T, g *guide.Page) {
 	m.run("systemctl start strata-backup.timer; dpkg --purge strata")
 	m.expectFailure("systemctl is-active strata strata-backup.timer", "inactive")
 	m.run("test ! -e /etc/strata/strata.yaml; ls /var/lib/strata/strata.json /var/lib/strata-backup/*")
+}
+
+// nginxConfig takes the text that nginx serves. It uses the default log, PID file and temporary
+// directories and a privileged port, all of which "nginx -t" opens.
+const nginxConfig = `user nobody nogroup; pid /run/nginx.pid; events {}
+http {
+  limit_conn_zone $binary_remote_addr zone=addr:1m;
+  include upstreams.conf;
+  server { listen 127.0.0.1:80; return 200 %s; }
+}`
+
+func TestSyncUnitChecksAndReloadsNginx(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/file-sync.md")
+	check(t, err)
+	block := func(language string) []byte {
+		_, text, _ := strings.Cut(string(page), "```"+language+"\n")
+		text, _, _ = strings.Cut(text, "```")
+		return []byte(strings.ReplaceAll(text, "10.0.0.1", "127.0.0.1"))
+	}
+	m := boot(t, "one")
+	setConfig := func(text string) { m.run("strata set /config/nginx " + quote(fmt.Sprintf(nginxConfig, text))) }
+	m.run(installDeb + "; systemctl start strata; mkdir -p /etc/nginx /var/{log,lib}/nginx")
+	m.await("strata set /config/limits 'connections: 10'", "")
+	m.run(`strata set /services/api/1 '{"addr": "127.0.0.1:9090"}'`)
+	setConfig("first")
+	m.write("/etc/strata/sync-nginx.env", block("ini"))
+	m.write("/etc/strata/upstreams.tmpl", block("gotemplate"))
+
+	m.run("systemctl enable --now strata-sync@nginx")
+	m.await("ls /etc/nginx/nginx.conf /etc/nginx/upstreams.conf", "")
+	m.run("systemd-run --unit web nginx -g 'daemon off;'")
+	m.await("curl -sf 127.0.0.1", "first")
+	setConfig("second")
+	m.await("curl -sf 127.0.0.1", "second")
+	setConfig("too many arguments")
+	m.await("journalctl --unit strata-sync@nginx", "check failed")
+	m.expect("cat /etc/nginx/nginx.conf", "second")
+
+	m.run("systemctl show -P MainPID strata-sync@nginx > before; " + installDeb)
+	m.run("test $(systemctl show -P MainPID strata-sync@nginx) != $(cat before)")
+	m.run("dpkg --purge strata; test ! -L /etc/systemd/system/multi-user.target.wants/strata-sync@nginx.service")
+	m.expectFailure("systemctl is-active strata-sync@nginx", "inactive")
 }
 
 // The unit's /tmp is private, so commands need the copy of the local token in its runtime directory.
