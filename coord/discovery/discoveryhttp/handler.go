@@ -46,7 +46,8 @@ type Config struct {
 }
 
 const (
-	// maxServices limits the number of services that a Handler watches at the same time.
+	// maxServices limits the number of services that a Handler watches at the same time, apart
+	// from those in awaitedServices.
 	maxServices = 4096
 	// requestTimeout is how long a request waits for the cluster.
 	requestTimeout = 5 * time.Second
@@ -63,6 +64,7 @@ type Handler struct {
 	operator  func(*http.Request) []tiers.Identity
 	mux       *http.ServeMux
 	directory *discovery.Directory
+	awaited   awaitedServices
 	registrar *registrar
 	waiting   longpoll.Limit
 	polls     longpoll.Groups[pollKey, struct{}] // bodies holds their responses
@@ -100,6 +102,10 @@ func New(cfg Config) (*Handler, error) {
 		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(longpoll.Limit, cfg.MaxWaiting),
 		directory: discovery.NewDirectory(cfg.Node, cfg.Dir, maxServices, cfg.Options...),
 		registrar: newRegistrar(cfg.Node, cfg.Dir, cfg.Storage),
+	}
+	h.awaited = awaitedServices{
+		shared: h.directory, byName: make(map[string]*awaitedService),
+		newOwn: func() *discovery.Directory { return discovery.NewDirectory(cfg.Node, cfg.Dir, 1, cfg.Options...) },
 	}
 	h.running, h.stop = context.WithCancel(context.Background())
 	for pattern, answer := range h.routes() {
@@ -197,12 +203,12 @@ func parseKey(w http.ResponseWriter, r *http.Request) (p instanceKey, ok bool) {
 
 // useWatcher returns the watcher of a service and a function that releases it. On failure, it sends
 // an error response and returns nil.
-func (h *Handler) useWatcher(
-	w http.ResponseWriter, r *http.Request, name string,
+func useWatcher(
+	w http.ResponseWriter, r *http.Request, directory *discovery.Directory, name string,
 ) (*discovery.Watcher, func()) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	watcher, release, err := h.directory.Use(ctx, name)
+	watcher, release, err := directory.Use(ctx, name)
 	if err != nil {
 		fail(w, err)
 		return nil, nil
@@ -216,7 +222,7 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	watcher, release := h.useWatcher(w, r, at.service)
+	watcher, release := useWatcher(w, r, h.directory, at.service)
 	if watcher == nil {
 		return
 	}

@@ -48,14 +48,18 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
+	directory := h.directory
 	if x.stream || x.Wait > 0 {
 		if err := h.waiting.Acquire(); err != nil {
 			fail(w, err)
 			return
 		}
 		defer h.waiting.Release()
+		var release func()
+		directory, release = h.awaited.use(at.service)
+		defer release()
 	}
-	watcher, release := h.useWatcher(w, r, at.service)
+	watcher, release := useWatcher(w, r, directory, at.service)
 	if watcher == nil {
 		return
 	}
