@@ -110,8 +110,9 @@ func (r *Registration) applyCheckResult(err error) {
 		default:
 			r.checkErr = errRecovering
 		}
+		r.failing = v.failures >= r.check.Failures
 		r.mu.Unlock()
-		if changed {
+		if changed || v.failures == r.check.Failures {
 			r.wake.Set()
 		}
 	}
