@@ -52,3 +52,20 @@ func TestMetricsSumRefusalsByRoute(t *testing.T) {
 		t.Errorf("refusalsByRoute() = %v, want %v", got, want)
 	}
 }
+
+func TestFailingRegistrationIsEscapedAndShownOnlyToOperators(t *testing.T) {
+	s := Status{FailingRegistrations: []FailingRegistration{
+		{Service: "/services/secret", ID: "a:1", Reason: "down\n\x1b[2J"},
+	}}
+	s.Warnings = s.warnings(time.Now())
+	want := []string{`instance "a:1" of "/services/secret" is failing: "down\n\x1b[2J"`}
+	if !slices.Equal(s.Warnings, want) {
+		t.Errorf("Warnings = %q, want %q", s.Warnings, want)
+	}
+
+	s.redact(time.Now())
+	want = []string{"instances in the services setting are failing; " + needsOperator}
+	if !slices.Equal(s.Warnings, want) || s.FailingRegistrations != nil {
+		t.Errorf("redacted status has %q and %v, want only %q", s.Warnings, s.FailingRegistrations, want)
+	}
+}

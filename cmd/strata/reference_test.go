@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 )
 
@@ -167,6 +168,12 @@ func settingsReference(t *testing.T, root *cobra.Command) string {
 	b.WriteString(backticks("\n## Sync entries\n\nIn a configuration file, ''sync'' is a list. Each entry is either ''PATH=FILE'', or a mapping with a\n''files'' list of such pairs and any of the keys below. See [file sync](../file-sync.md).\n"))
 	b.WriteString(strings.NewReplacer("| `--", "| `", "| Flag |", "| Key |").
 		Replace(flagTable(flagsOf(syncKeys))))
+	serviceKeys := pflag.NewFlagSet("services", pflag.ContinueOnError)
+	new(settings.InstanceFlags).Register(serviceKeys)
+	cli.LoginFlag(serviceKeys, new(string))
+	b.WriteString(backticks(servicesIntro))
+	b.WriteString(strings.NewReplacer("| `--", "| `", "| Flag |", "| Key |", "`--", "`").
+		Replace(flagTable(flagsOf(serviceKeys))))
 	b.WriteString("\n## Environment variables\n\n| Variable | Meaning |\n|---|---|\n")
 	for _, v := range environment {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", v[0], v[1])
@@ -179,6 +186,14 @@ func settingsReference(t *testing.T, root *cobra.Command) string {
 	}
 	return b.String()
 }
+
+const servicesIntro = `
+## Service entries
+
+''services'' exists only in a configuration file. It is a list of at most 1000 mappings, each with a service's ''name'', an
+instance's ''address'' and any of the keys below. ''port'' and ''meta'' are mappings, such as ''{admin: 9091}''. No value may be
+empty. See [service discovery](../discovery.md#register-programs-from-a-file).
+`
 
 func flagsOf(set *pflag.FlagSet) (flags []*pflag.Flag) {
 	set.VisitAll(func(f *pflag.Flag) {

@@ -16,3 +16,9 @@ trust-loopback: false
 
 # If a member on this host uses ports 2181 and 8080, change admin-listen to port 8081 and set:
 #zk-listen: 127.0.0.1:2182
+
+# Programs on this host to register and check. Edits apply without a restart. The keys are name,
+# address and the flags of "strata services register".
+#services:
+#  - {name: web, address: "10.0.0.5:80", check-http: /healthz}
+#  - {name: redis, address: "10.0.0.5:6379", check-tcp: true, check-every: 1s}

@@ -39,10 +39,14 @@ that callers stop using them. An agent with --dir stores these registrations and
 its next start. It therefore does not drain an instance whose service has no ready instance
 elsewhere, so that restarting the agent does not empty the service.
 
+The instances under "services" in the --config file follow that rule even without --dir.
+
 --config reads settings from a YAML file whose keys are the flag names:
 
   members: [10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400]
-  member-tls-cert: /etc/strata/web/cert.pem`,
+  member-tls-cert: /etc/strata/web/cert.pem
+  services:
+    - {name: web, address: "10.0.0.5:80", check-http: /healthz}`,
 		Example: `  strata agent --members 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 --member-tls-cert web/cert.pem`,
 		Args:    cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -3,7 +3,6 @@ package daemon
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -16,85 +15,14 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// fileSync implements server.FileSync for --sync, which keeps local files in sync with znodes. It
-// reloads the list of files when the --config file changes.
+// fileSync runs the sync setting, which keeps local files in sync with znodes.
 type fileSync struct {
-	log     *slog.Logger
-	desired *reload.Value[settings.FileSets]
-	file    string             // the --config file; empty if the set is fixed
-	stop    context.CancelFunc // nil before Start
-	work    sync.WaitGroup
+	log *slog.Logger
 
 	mu      sync.Mutex
 	syncers []*fileSetSyncer // guarded by mu
-}
-
-// configPollInterval is how often the --config file is checked for changes.
-const configPollInterval = time.Second
-
-// open loads the lists of files to sync. If file, the configuration file, is empty, it always uses
-// s. Otherwise it calls the again function to reread the lists whenever that file changes.
-func (f *fileSync) open(
-	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
-) (err error) {
-	f.log, f.file = log, file
-	files := []string{file}
-	if file == "" {
-		files, again = nil, func() (settings.FileSets, error) { return s, nil }
-	}
-	f.desired, err = reload.New(files, func() (settings.FileSets, error) {
-		s, err := again()
-		for i := range s {
-			if login := s[i].Login; err == nil && login != "" {
-				_, _, err = cli.ReadLogin(login)
-			}
-		}
-		return s, err
-	}, log.With("key", "sync"))
-	if err != nil {
-		return fmt.Errorf("--sync: %w", err)
-	}
-	f.reconcileSyncers(f.desired.Get(), func(*fileSetSyncer) {})
-	return nil
-}
-
-// reloadErr returns an error while the changed --config file cannot be loaded. It omits the cause,
-// which may quote a secret in that file.
-func (f *fileSync) reloadErr() error {
-	if f.desired.ReloadErr() == nil {
-		return nil
-	}
-	return fmt.Errorf("failed to reload %s, so the previous sync settings stay in use and a restart would fail: the log has the cause", f.file)
-}
-
-// Start implements server.FileSync.
-func (f *fileSync) Start(node discovery.Reader) {
-	ctx, stop := context.WithCancel(context.Background())
-	f.stop = stop
-	start := func(x *fileSetSyncer) { x.start(ctx, node) }
-	for _, x := range f.currentSyncers() {
-		start(x)
-	}
-	f.work.Go(func() {
-		defer f.reconcileSyncers(nil, start)
-		if f.file == "" {
-			<-ctx.Done()
-			return
-		}
-		ticker := time.NewTicker(configPollInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ticker.C:
-				f.reconcileSyncers(f.desired.Get(), start)
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
 }
 
 func (f *fileSync) currentSyncers() []*fileSetSyncer {
@@ -129,20 +57,7 @@ func (f *fileSync) reconcileSyncers(want settings.FileSets, start func(*fileSetS
 	f.mu.Unlock()
 }
 
-// Stop implements server.FileSync.
-func (f *fileSync) Stop() {
-	if f.stop != nil {
-		f.stop()
-	}
-}
-
-// Wait implements server.FileSync. Running reload commands get up to a minute to finish.
-func (f *fileSync) Wait() {
-	f.work.Wait()
-}
-
-// Status implements server.FileSync.
-func (f *fileSync) Status() (all []admin.File) {
+func (f *fileSync) status() (all []admin.File) {
 	for _, x := range f.currentSyncers() {
 		all = append(all, x.status()...)
 	}

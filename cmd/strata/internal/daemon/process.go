@@ -30,14 +30,14 @@ const (
 )
 
 // process wraps a server with the features of a standalone daemon: signal handling, systemd
-// notifications, the trace exporter, file sync and the "ready" line on stdout.
+// notifications, the trace exporter, the reloadable settings and the "ready" line on stdout.
 type process struct {
 	srv     *server.Server
 	log     *slog.Logger // the server's logger
 	output  *slog.Logger // outlives the server
 	systemd sdnotify.Notifier
 	traces  tracing
-	files   fileSync
+	config  reloader
 	tokens  *settings.AgentTokenFile // nil without --agent-tokens
 }
 
@@ -62,7 +62,7 @@ func runProcess(
 	logs := logqueue.Open(s.Logger(stderr))
 	defer logs.Close(context.Background())
 	p := &process{output: logs.Logger}
-	cfg.Logger, cfg.FileSync = p.output, &p.files
+	cfg.Logger, cfg.FileSync = p.output, &p.config
 	defer fileowner.AdoptAtExit(dir, cfg.Logger)()
 	if p.srv, err = server.Listen(cfg); err != nil {
 		return settings.WithFlagNames(err)
@@ -70,10 +70,10 @@ func runProcess(
 	p.log = p.srv.Logger()
 	p.systemd = sdnotify.New(p.log)
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := p.files.open(s.Sync, s.SyncFile, s.SyncAgain, p.log); err != nil {
+	if err := p.config.open(s, p.log); err != nil {
 		return err
 	}
-	p.srv.ReportReloadErr(p.files.reloadErr)
+	p.srv.ReportReloadErr(p.config.reloadErr)
 	line, err := open(ctx, p)
 	switch {
 	case ctx.Err() != nil, errors.Is(p.srv.Err(), coord.ErrLeft):
@@ -111,9 +111,9 @@ func (p *process) wait(ctx context.Context, hangup <-chan os.Signal) error {
 	}
 }
 
-// reload rereads the files of the listeners, the sync settings and the agent tokens.
+// reload rereads the files of the listeners, the reloadable settings and the agent tokens.
 func (p *process) reload() error {
-	err := errors.Join(p.srv.Reload(), p.files.desired.Reload())
+	err := errors.Join(p.srv.Reload(), p.config.desired.Reload())
 	if p.tokens != nil {
 		err = errors.Join(err, p.tokens.Reload())
 	}
@@ -142,4 +142,4 @@ func addressesText(a server.Addrs) (text string) {
 	return text
 }
 
-const checkUsage = "validate the settings and print them as a configuration file, without starting; the output can contain secrets, such as super-digest and a password in trace-to"
+const checkUsage = "validate the settings and print them as a configuration file, without starting; the output can contain secrets, such as super-digest, a check-header and a password in trace-to"

@@ -30,7 +30,7 @@ The member prints its routes to stdout and, when it is serving, a line that star
 lists its addresses. Logs go to stderr. On SIGTERM, it transfers leadership, closes client
 connections (their sessions can resume on other members) and exits with 0. On failure, it prints one
 line to stderr and exits with 1. SIGHUP reloads the client and admin authentication files, the
-agent tokens and the sync settings. Under systemd, use Type=notify.
+agent tokens and the settings sync and services. Under systemd, use Type=notify.
 
 If --data-dir is not set and the working directory is a data directory, the member uses it.
 

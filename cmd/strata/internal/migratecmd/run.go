@@ -82,6 +82,8 @@ func (h *host) configure(cmd *cobra.Command) (err error) {
 	case slices.ContainsFunc(h.routes, func(r coord.Route) bool { return r.Tier != "strong" }):
 		return errors.New(`--route: a migration routes all paths to the strong tier: change the ` +
 			`routes afterwards with "strata routes"`)
+	case len(h.member.Services) > 0:
+		return errors.New(`the setting services is not supported during a migration: use "strata agent"`)
 	case len(h.member.Sync) > 0:
 		return errors.New(`--sync is not supported during a migration: use "strata agent"`)
 	}

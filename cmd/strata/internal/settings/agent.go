@@ -53,7 +53,7 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	cli.DurationVar(f, &s.failoverTimeout, "failover-timeout", 10*time.Second,
 		"fail requests after no member has been reachable for `DURATION`")
 	s.registerListeners(f)
-	s.registerSync(f)
+	s.registerReloadable(f)
 	s.registerLimits(f)
 	f.StringVar(&s.config, "config", "",
 		"YAML configuration `FILE` whose keys are flag names; flags take precedence")
@@ -70,7 +70,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 		if err := s.checkUnapplied(); err != nil {
 			return err
 		}
-		s.followSync(s.config, flags, func() fileReader { return new(Agent) })
+		s.followFile(s.config, flags, func() fileReader { return new(Agent) })
 	}
 	var errs confparse.Errors
 	_, err := netlisten.HostOf(s.Listen)

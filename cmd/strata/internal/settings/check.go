@@ -28,7 +28,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 			errs.Add(err)
 			return nil, errs // further errors would only be consequences of this one
 		}
-		s.followSync(s.ConfigFile, flags, func() fileReader { return new(Member) })
+		s.followFile(s.ConfigFile, flags, func() fileReader { return new(Member) })
 	}
 	s.recordGiven(flags)
 	s.keepMisreadDir(flags, "data-dir", &s.DataDir, hasMemberData)

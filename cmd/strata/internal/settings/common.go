@@ -26,19 +26,26 @@ type Common struct {
 	logLevel    slog.Level
 	logFormat   string
 	TraceTo     string // empty disables tracing
-	Sync        FileSets
+	Reloadable
 
-	// SyncFile is the configuration file that lists the files to sync, and SyncAgain rereads that
-	// list. Both are zero if there is no such file, if it is a pipe, or if --sync overrides it.
-	SyncFile  string
-	SyncAgain func() (FileSets, error)
+	// ReloadFile is the configuration file, and ReadAgain rereads its reloadable settings. Both are
+	// zero if there is no such file, or if it is a pipe.
+	ReloadFile string
+	ReadAgain  func() (Reloadable, error)
 
 	Notes []string // warnings about the --config file
 	file  yamlFile // zero unless the --config file is YAML
 }
 
-func (s *Common) registerSync(f *pflag.FlagSet) {
+// Reloadable holds the settings that a process reloads when its configuration file changes.
+type Reloadable struct {
+	Sync     FileSets
+	Services Services
+}
+
+func (s *Common) registerReloadable(f *pflag.FlagSet) {
 	f.Var(&s.Sync, "sync", "keep a local file in sync with a znode, given as `PATH=FILE`; repeatable. In a --config file, an entry also accepts the options of \"strata config sync\"")
+	f.VarPF(&s.Services, "services", "", "service instances to keep registered").Hidden = true
 }
 
 func (s *Common) registerListeners(f *pflag.FlagSet) {

@@ -84,31 +84,37 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 type fileReader interface {
 	Register(*pflag.FlagSet)
 	readFile(path string, flags *pflag.FlagSet) error
-	reloadedSync(error) (FileSets, error)
+	reloaded(error) (Reloadable, error)
 }
 
-// followSync sets SyncFile and SyncAgain for the configuration file at path, which has been applied
-// to flags. newSettings returns empty settings of the same command.
-func (s *Common) followSync(path string, flags *pflag.FlagSet, newSettings func() fileReader) {
-	if flags.Changed("sync") || cli.IsPipe(path) {
+// followFile sets ReloadFile and ReadAgain for the configuration file at path, which has been
+// applied to flags. newSettings returns empty settings of the same command.
+func (s *Common) followFile(path string, flags *pflag.FlagSet, newSettings func() fileReader) {
+	if cli.IsPipe(path) {
 		return
 	}
-	s.SyncFile = path
-	s.SyncAgain = func() (FileSets, error) {
+	s.ReloadFile = path
+	s.ReadAgain = func() (Reloadable, error) {
 		again, againFlags := newSettings(), pflag.NewFlagSet("", pflag.ContinueOnError)
 		again.Register(againFlags)
 		// As in the first read, skip the values that the command line overrides. They may be invalid.
 		againFlags.VisitAll(func(f *pflag.Flag) { f.Changed = flags.Changed(f.Name) })
-		return again.reloadedSync(again.readFile(path, againFlags))
+		next, err := again.reloaded(again.readFile(path, againFlags))
+		if flags.Changed("sync") {
+			next.Sync = s.Sync
+		}
+		return next, err
 	}
 }
 
-// reloadedSync returns the sync setting of a file that was just read again, with the result err.
-func (s *Common) reloadedSync(err error) (FileSets, error) {
-	if e := s.file.entry("sync"); err == nil && e.Err != nil {
-		err = fmt.Errorf("%s:%d: sync: %w", s.file.path, e.Line, e.Err)
+// reloaded returns the settings of a file that was just read again, with the result err.
+func (s *Common) reloaded(err error) (Reloadable, error) {
+	for _, key := range []string{"sync", "services"} {
+		if e := s.file.entry(key); err == nil && e.Err != nil {
+			err = fmt.Errorf("%s:%d: %s: %w", s.file.path, e.Line, key, e.Err)
+		}
 	}
-	return s.Sync, err
+	return s.Reloadable, err
 }
 
 // yamlValue is a flag value whose YAML form is richer than its command line form.

@@ -165,7 +165,7 @@ func formatValue(value any) (text string, isBlock bool) {
 		return formatList(v)
 	case yaml.MapSlice:
 		for _, item := range v {
-			text += formatSetting(fmt.Sprint(item.Key), item.Value)
+			text += formatSetting(confparse.FormatYAMLString(fmt.Sprint(item.Key)), item.Value)
 		}
 		return text, true
 	case bool:

@@ -110,6 +110,7 @@ func TestEveryPrintedSettingIsReadBackUnchanged(t *testing.T) {
 	for _, name := range []string{"serve", "agent"} {
 		all := untested(newCommand(name).flags)
 		left := maps.Clone(all)
+		delete(left, "services") // has no flag; see TestPrintedServicesAreReadBackUnchanged
 		if platform.Windows {
 			delete(left, "sync") // file sync needs Unix
 		}
@@ -140,7 +141,7 @@ func TestEveryPrintedSettingIsReadBackUnchanged(t *testing.T) {
 // readSync returns the entries of a file that has only the key sync, and their printed form.
 func readSync(file string) (sets []SyncFlags, printed string, err error) {
 	s, flags := new(Common), pflag.NewFlagSet("sync", pflag.ContinueOnError)
-	s.registerSync(flags)
+	s.registerReloadable(flags)
 	err = s.ReadYAML("file", []byte(file), flags)
 	for _, set := range s.Sync {
 		sets = append(sets, set.SyncFlags)

@@ -1,0 +1,183 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+const (
+	// stopTimeout limits how long a stop waits for drains and for the cluster.
+	stopTimeout = 3 * time.Second
+	// drainRecheck is how long a stop waits before it checks again for ready instances elsewhere,
+	// because other processes may be stopping and draining theirs at the same time.
+	drainRecheck = 250 * time.Millisecond
+	stopReason   = "the agent or member on its host is stopping"
+)
+
+// registrar keeps the instances of the services setting registered.
+//
+// Neither an edit nor a restart may interrupt an instance, so both use discovery's takeover: a new
+// registration replaces the znode of another session in one transaction, once its check passes.
+//
+//   - The entries that one edit adds or changes share a new session. The obsolete entries of the
+//     same service run until the new ones are ready or have failed, and then drain. That has no
+//     effect on an entry whose znode was taken over.
+//   - A stop abandons the sessions, so the znodes remain for the next process until they expire.
+//
+// Only one goroutine may call reconcile, logChanges and stop.
+type registrar struct {
+	log     *slog.Logger
+	node    discoveryhttp.Node
+	running context.Context // canceled at the end of stop
+	cancel  context.CancelFunc
+	work    sync.WaitGroup // tracks the obsolete entries
+
+	mu      sync.Mutex
+	entries []*serviceEntry // guarded by mu; replaced, and never modified
+}
+
+func (g *registrar) start(node discoveryhttp.Node) {
+	g.node = node
+	g.running, g.cancel = context.WithCancel(context.Background())
+}
+
+func (g *registrar) current() []*serviceEntry {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.entries
+}
+
+func (g *registrar) hasEntries() bool { return len(g.current()) > 0 }
+
+// reconcile starts the new entries of want, and retires the obsolete ones. It does not block.
+func (g *registrar) reconcile(want settings.Services) {
+	obsolete := make(map[string]*serviceEntry)
+	for _, x := range g.current() {
+		obsolete[x.Path()] = x
+	}
+	next := make([]*serviceEntry, len(want))
+	added := make(map[string][]*serviceEntry) // by service
+	shared := newSharedSession(g.node)
+	for i := range want {
+		if x := obsolete[want[i].Path()]; x != nil && x.Equal(&want[i]) {
+			next[i] = x
+			delete(obsolete, x.Path())
+			continue
+		}
+		next[i] = startEntry(g.running, &want[i], shared, g.log)
+		added[want[i].Dir] = append(added[want[i].Dir], next[i])
+	}
+	for _, x := range obsolete {
+		g.work.Go(func() { x.retire(g.running, added[x.Dir]) })
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.entries = next
+}
+
+// failing returns the entries that fail their check or are not registered.
+func (g *registrar) failing() (all []admin.FailingRegistration) {
+	for _, x := range g.current() {
+		if err := x.problem(); err != nil {
+			all = append(all,
+				admin.FailingRegistration{Service: x.Dir, ID: x.Instance.ID, Reason: err.Error()})
+		}
+	}
+	return all
+}
+
+// logChanges logs the entries that have begun or ceased to fail since the last call.
+func (g *registrar) logChanges() {
+	for _, x := range g.current() {
+		err := x.problem()
+		switch {
+		case errors.Is(err, errPending):
+			continue
+		case err != nil && !x.loggedFailure:
+			x.log.Warn("an instance in the services setting is failing", "err", err)
+		case err == nil && x.loggedFailure:
+			x.log.Info("an instance in the services setting is working again")
+		}
+		x.loggedFailure = err != nil
+	}
+}
+
+// stop ends the checks, and leaves the instances registered for the next process.
+func (g *registrar) stop() {
+	defer g.cancel()
+	defer time.AfterFunc(stopTimeout, g.cancel).Stop()
+	services := make(map[string][]*serviceEntry)
+	for _, x := range g.current() {
+		services[x.Dir] = append(services[x.Dir], x)
+	}
+	var drains sync.WaitGroup
+	for dir, local := range services {
+		drains.Go(func() { drainIfReadyElsewhere(g.running, dir, local) })
+	}
+	drains.Wait()
+	g.work.Wait()
+	for _, x := range g.current() {
+		x.abandon()
+	}
+}
+
+// drainIfReadyElsewhere marks the local instances of a service as draining, because their host may
+// be shutting down. The process may also be restarting, so it does that only if callers have
+// another instance. discoveryhttp.Handler.Drain applies the same rule to stored registrations.
+func drainIfReadyElsewhere(ctx context.Context, dir string, local []*serviceEntry) {
+	registered := slices.DeleteFunc(slices.Clone(local), func(x *serviceEntry) bool {
+		return !x.registered()
+	})
+	if len(registered) == 0 {
+		return
+	}
+	node, _ := registered[0].state()
+	service, err := discovery.Follow(ctx, node, dir)
+	if err != nil {
+		return
+	}
+	defer service.Close()
+	readyElsewhere := func() bool {
+		for i := range service.Set().All() {
+			isLocal := func(x *serviceEntry) bool { return x.Instance.ID == i.ID }
+			if i.State.TakesCalls() && !slices.ContainsFunc(local, isLocal) {
+				return true
+			}
+		}
+		return false
+	}
+	update := func(change func(*discovery.Instance)) {
+		for _, x := range registered {
+			_, reg := x.state()
+			_ = reg.Update(ctx, change) // after a failure, the session still expires
+		}
+	}
+
+	if !readyElsewhere() {
+		return
+	}
+	update(func(i *discovery.Instance) {
+		if i.State.TakesCalls() {
+			i.State, i.Since, i.By, i.Why = discovery.Draining, time.Now(), "", stopReason
+		}
+	})
+	if retry.Sleep(ctx, drainRecheck) != nil || readyElsewhere() {
+		return
+	}
+	update(func(i *discovery.Instance) {
+		if i.Why == stopReason {
+			i.State, i.Since, i.Why = discovery.Passing, time.Now(), ""
+		}
+	})
+}

@@ -1,0 +1,345 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// host runs the reloadable settings of an agent's file at a node of a simulated cluster.
+type host struct {
+	*reloader
+	t    *testing.T
+	node discoveryhttp.Node
+	path string
+	down *sync.Map // has the addresses whose checks fail
+}
+
+// fixture observes the service web at a member.
+type fixture struct {
+	*coordtest.Cluster
+	t    *testing.T
+	web  *discovery.Watcher
+	down sync.Map
+}
+
+func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		f := &fixture{Cluster: seeded.NewCluster(t, 1), t: t}
+		var err error
+		if f.web, err = discovery.Follow(t.Context(), f.Node(0), "/services/web"); err != nil {
+			t.Fatal(err)
+		}
+		defer f.web.Close()
+		test(t, f)
+	})
+}
+
+// startHost adds an agent whose file lists the entries, and waits for their registration.
+func (f *fixture) startHost(entries ...string) *host {
+	h := &host{t: f.t, node: f.Agent(f.AddAgent()), down: &f.down,
+		path: filepath.Join(f.t.TempDir(), "agent.yaml")}
+	h.edit(entries...)
+	h.start()
+	f.t.Cleanup(h.shutDown)
+	time.Sleep(5 * time.Second)
+	return h
+}
+
+func (h *host) start() {
+	s, flags := new(settings.Agent), pflag.NewFlagSet("", pflag.ContinueOnError)
+	s.Register(flags)
+	if err := errors.Join(flags.Set("config", h.path), s.Read(flags)); err != nil {
+		h.t.Fatal(err)
+	}
+	read := s.ReadAgain
+	s.ReadAgain = func() (settings.Reloadable, error) {
+		next, err := read()
+		for i := range next.Services {
+			if check := &next.Services[i].Instance.Check; check.Ask != nil {
+				check.Ask = h.probe
+			}
+		}
+		return next, err
+	}
+	h.reloader = new(reloader)
+	if err := h.open(&s.Common, slog.New(slog.DiscardHandler)); err != nil {
+		h.t.Fatal(err)
+	}
+	h.Start(h.node)
+}
+
+func (h *host) probe(_ context.Context, addr string) error {
+	if _, down := h.down.Load(addr); down {
+		return errors.New(addr + " is down")
+	}
+	return nil
+}
+
+func (h *host) shutDown() {
+	h.Stop()
+	h.Wait()
+}
+
+func (h *host) write(text string) {
+	err := os.WriteFile(h.path, []byte(text), 0o600)
+	if err = errors.Join(err, os.Chtimes(h.path, time.Now(), time.Now())); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *host) edit(entries ...string) {
+	h.write("services: [" + strings.Join(entries, ", ") + "]\n")
+}
+
+func (h *host) expectFailing(want string) {
+	h.t.Helper()
+	got := fmt.Sprint(h.FailingRegistrations())
+	if want == "" && got != "[]" || !strings.Contains(got, want) {
+		h.t.Errorf("failing registrations = %s, want %q", got, want)
+	}
+}
+
+// web returns an entry of the service web with further keys.
+func web(addr, keys string) string {
+	return fmt.Sprintf("{name: web, address: %q, check-tcp: true, check-every: 1s, %s}", addr, keys)
+}
+
+// expectReady checks the addresses that callers use. "!" marks a last resort.
+func (f *fixture) expectReady(want string) {
+	f.t.Helper()
+	var all []string
+	for i := range f.web.Set().Ready() {
+		if all = append(all, i.Addr); i.Retained() {
+			all[len(all)-1] += "!"
+		}
+	}
+	if got := strings.Join(all, " "); got != want {
+		f.t.Errorf("ready instances = %q, want %q", got, want)
+	}
+}
+
+// forbidGap fails the test if the service has no ready instance before the result is called.
+func (f *fixture) forbidGap() (end func()) {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var work sync.WaitGroup
+	work.Go(func() {
+		for change := range f.web.Changes(ctx) {
+			if _, err := f.web.Pick(); err != nil || change.Set.Rule() != discovery.Live {
+				f.t.Errorf("Pick = %v with the rule %v, want a live instance", err, change.Set.Rule())
+			}
+		}
+	})
+	return func() {
+		cancel()
+		work.Wait()
+	}
+}
+
+func (f *fixture) stat(path string) tiers.Stat {
+	f.t.Helper()
+	v, err := f.Node(0).Tier().Read(f.t.Context(), tiers.Query{Path: path, Want: tiers.WantStat})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return v.Stat
+}
+
+func TestChangedEntryIsReplacedWithoutGap(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		const unchanged = `{name: db, address: "db:1"}`
+		h := f.startHost(unchanged, web("a:1", ""))
+		before := f.stat("/services/db/db:1")
+		defer f.forbidGap()()
+		for _, step := range []struct{ addr, keys string }{
+			{"a:1", "check-passes: 5"},
+			{"a:1", "check-passes: 5, check-mark: true"},
+			{"b:1", "check-passes: 5, check-mark: true"},
+			{"c:1", "check-passes: 5, id: one"},
+			{"d:1", "check-passes: 5, id: one"},
+		} {
+			h.edit(unchanged, web(step.addr, step.keys+", zone: "+step.addr[:1]))
+			time.Sleep(10 * time.Second)
+			f.expectReady(step.addr)
+			h.expectFailing("")
+		}
+		if after := f.stat("/services/db/db:1"); after != before {
+			t.Errorf("stat of the unchanged entry = %+v, want %+v", after, before)
+		}
+	})
+}
+
+func TestObsoleteEntryLeavesIfItsSuccessorFails(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", "id: one"))
+		f.down.Store("b:1", true)
+		h.edit(web("b:1", "id: one"))
+		time.Sleep(10 * time.Second)
+		f.expectReady("")
+		h.expectFailing("/services/web one b:1 is down")
+	})
+}
+
+func TestFailingCheckIsReportedAfterItsFailures(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", "check-mark: true, check-failures: 3"))
+		f.down.Store("a:1", true)
+		time.Sleep(1500 * time.Millisecond)
+		h.expectFailing("")
+		time.Sleep(1600 * time.Millisecond)
+		h.expectFailing("a:1 is down")
+		f.down.Clear()
+		time.Sleep(2 * time.Second)
+		h.expectFailing("")
+	})
+}
+
+func TestIncompleteOrInvalidFileChangesNothing(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		before := f.stat("/services/web/a:1")
+		for range 10 { // in different phases of the poll
+			h.write("services:\n")
+			time.Sleep(900 * time.Millisecond)
+			h.edit(web("a:1", ""))
+			time.Sleep(3200 * time.Millisecond)
+		}
+		for _, text := range []string{"", "services: [{name: web}]", "services: *missing"} {
+			h.write(text)
+			time.Sleep(5 * time.Second)
+			if h.reloadErr() == nil {
+				t.Errorf("reloadErr() = nil for the file %q, want an error", text)
+			}
+		}
+		if after := f.stat("/services/web/a:1"); after != before {
+			t.Errorf("stat = %+v, want %+v", after, before)
+		}
+
+		h.edit()
+		time.Sleep(5 * time.Second)
+		f.expectReady("")
+		if err := h.reloadErr(); err != nil {
+			t.Errorf("reloadErr() = %v for a valid file, want nil", err)
+		}
+	})
+}
+
+func TestRestartKeepsOnlyInstanceReady(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", "check-passes: 3"))
+		defer f.forbidGap()()
+		h.edit(web("a:1", "check-passes: 20")) // cannot pass before the stop ends
+		h.shutDown()
+		time.Sleep(5 * time.Second)
+		h.start()
+		time.Sleep(time.Minute)
+		f.expectReady("a:1")
+	})
+}
+
+func TestStopDrainsOnlyWhileServiceIsReadyElsewhere(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a, b, c := f.startHost(web("a:1", "")), f.startHost(web("b:1", "")), f.startHost(web("c:1", ""))
+		a.shutDown()
+		f.expectReady("b:1 c:1")
+		b.Stop()
+		c.Stop()
+		time.Sleep(5 * time.Second)
+		if _, err := f.web.Pick(); err != nil {
+			t.Errorf("Pick after two concurrent stops = %v, want an instance", err)
+		}
+	})
+}
+
+func TestEntryRemovedJustBeforeStopIsNoLastResort(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		h.edit()
+		h.shutDown()
+		time.Sleep(time.Minute)
+		f.expectReady("")
+	})
+}
+
+func TestEntriesApplyAfterOutageThatExpiresTheirSession(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		f.Isolate(1)
+		time.Sleep(time.Minute)
+		f.expectReady("a:1!")
+		f.Heal()
+		time.Sleep(20 * time.Second)
+		f.expectReady("a:1")
+		h.expectFailing("")
+
+		f.Isolate(1)
+		h.edit()
+		time.Sleep(time.Minute)
+		f.Heal()
+		time.Sleep(20 * time.Second)
+		f.expectReady("")
+	})
+}
+
+func TestDeniedEntryAffectsNoOtherAndIsRetried(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		do := func(op tiers.Op) {
+			if _, err := tiers.Do(t.Context(), f.Node(0).Tier(), tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		do(tiers.Op{Kind: tiers.OpCreate, Path: "/closed",
+			ACL: []tiers.ACL{{Perms: tiers.PermRead | tiers.PermAdmin, Who: tiers.Anyone}}})
+		h := f.startHost(`{name: /closed, address: "a:1"}`, web("a:1", ""))
+		f.expectReady("a:1")
+		h.expectFailing(tiers.ErrNoAuth.Error())
+
+		do(tiers.Op{Kind: tiers.OpSetACL, Path: "/closed", ACL: tiers.OpenACL, Version: tiers.AnyVersion})
+		time.Sleep(2 * registerRetry)
+		h.expectFailing("")
+	})
+}
+
+func TestSecondHostWithSameEntryIsReportedAtFirst(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		first := f.startHost(web("127.0.0.1:1", ""))
+		defer f.forbidGap()()
+		second := f.startHost(web("127.0.0.1:1", ""))
+		first.expectFailing(discovery.ErrReplaced.Error())
+		first.edit()
+		time.Sleep(10 * time.Second)
+		second.expectFailing("")
+	})
+}
+
+func TestEntriesOfOneFileShareSession(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		var entries []string
+		for i := range 200 {
+			entries = append(entries, web(fmt.Sprint("a:", i+1), ""))
+		}
+		f.startHost(entries...).expectFailing("")
+		first, last := f.stat("/services/web/a:1"), f.stat("/services/web/a:200")
+		if first.EphemeralOwner != last.EphemeralOwner {
+			t.Errorf("owners = %v and %v, want one session", first.EphemeralOwner, last.EphemeralOwner)
+		}
+	})
+}

@@ -1,0 +1,191 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// registerRetry is the pause after a registration was refused, for example by an ACL.
+	registerRetry = 5 * time.Second
+	// An obsolete entry polls its successors every successorPoll, for at most successorTimeout.
+	successorPoll, successorTimeout = 50 * time.Millisecond, time.Minute
+)
+
+var errPending = errors.New("waiting for the first health check, or for the cluster")
+
+// serviceEntry keeps one instance registered. Its owner must call either retire or abandon.
+type serviceEntry struct {
+	*settings.Service
+	session       *sharedSession
+	log           *slog.Logger
+	cancel        context.CancelFunc // ends register
+	work          sync.WaitGroup     // tracks register
+	ended         atomic.Bool        // set by abandon
+	loggedFailure bool               // owned by registrar.logChanges
+
+	mu       sync.Mutex
+	node     discovery.Reader        // has the entry's login; set with reg; guarded by mu
+	reg      *discovery.Registration // nil until register has succeeded; guarded by mu
+	refusal  error                   // why register has failed, or nil; guarded by mu
+	failures int                     // consecutive failed probes; guarded by mu
+	probeErr error                   // the last error, if failures has reached the limit; guarded by mu
+}
+
+// entryNode is a discovery.Node with an entry's login and session.
+type entryNode struct {
+	user discovery.Reader
+	*sharedSession
+}
+
+// Tier bypasses an agent's cache, which may lag, and would load and store each service for one read.
+func (n entryNode) Tier() tiers.Tier { return tiers.Uncached(n.user.Tier()) }
+
+func startEntry(
+	ctx context.Context, s *settings.Service, shared *sharedSession, log *slog.Logger,
+) *serviceEntry {
+	x := &serviceEntry{Service: s, session: shared, log: log.With("instance", s.Path())}
+	shared.users.Add(1)
+	ctx, x.cancel = context.WithCancel(ctx)
+	x.work.Go(func() { x.register(ctx) })
+	return x
+}
+
+// register retries until it has a registration, or ctx is done.
+func (x *serviceEntry) register(ctx context.Context) {
+	// Observe the probes, because a registration with check-mark does not report their errors.
+	instance := x.Instance
+	if ask := instance.Check.Ask; ask != nil {
+		instance.Check.Ask = func(ctx context.Context, addr string) error { return x.record(ask(ctx, addr)) }
+	} else if probe := instance.Check.Probe; probe != nil {
+		instance.Check.Probe = func(ctx context.Context) error { return x.record(probe(ctx)) }
+	}
+
+	var user discovery.Reader
+	for {
+		var reg *discovery.Registration
+		var err error
+		if user == nil {
+			user, _, err = cli.LogIn(x.session.node, x.Login, x.log)
+		}
+		node := entryNode{user, x.session}
+		if err == nil {
+			reg, err = discovery.Register(ctx, node, x.Dir, instance)
+		}
+		x.mu.Lock()
+		x.node, x.reg, x.refusal = node, reg, err
+		x.mu.Unlock()
+		if err == nil || retry.Sleep(ctx, registerRetry) != nil {
+			return
+		}
+	}
+}
+
+// record counts the result of a probe, and returns it.
+func (x *serviceEntry) record(err error) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if err == nil || errors.Is(err, discovery.ErrWarning) {
+		x.failures, x.probeErr = 0, nil
+	} else if x.failures++; x.failures >= x.Instance.Check.Failures {
+		x.probeErr = err
+	}
+	return err
+}
+
+// state returns the entry's node and its registration, which is nil if there is none yet.
+func (x *serviceEntry) state() (discovery.Reader, *discovery.Registration) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.node, x.reg
+}
+
+func (x *serviceEntry) registered() bool {
+	_, reg := x.state()
+	return reg != nil && reg.Registered()
+}
+
+// failure returns the reason why the registration was refused or the check is failing, or nil.
+func (x *serviceEntry) failure() error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return cmp.Or(x.refusal, x.probeErr)
+}
+
+// problem returns the reason why the instance is not registered or fails its check, or nil.
+func (x *serviceEntry) problem() error {
+	if _, reg := x.state(); reg != nil {
+		return cmp.Or(x.failure(), reg.Err())
+	}
+	return cmp.Or(x.failure(), errPending)
+}
+
+// isStarting reports whether the instance has neither become ready nor failed yet.
+func (x *serviceEntry) isStarting(ctx context.Context) bool {
+	switch {
+	case x.failure() != nil || x.ended.Load():
+		return false
+	case !x.registered():
+		return true
+	case !x.Instance.Check.Mark:
+		return false
+	}
+	node, _ := x.state()
+	i, err := discovery.Get(ctx, node, x.Dir, x.Instance.ID)
+	return err != nil || i.State == discovery.Starting
+}
+
+// retire drains the instance, once the new entries of its service are ready or have failed.
+func (x *serviceEntry) retire(ctx context.Context, successors []*serviceEntry) {
+	defer x.abandon()
+	undecided := func(s *serviceEntry) bool { return s.isStarting(ctx) }
+	for start := time.Now(); slices.ContainsFunc(successors, undecided); {
+		if time.Since(start) >= successorTimeout || retry.Sleep(ctx, successorPoll) != nil {
+			break
+		}
+	}
+	if ctx.Err() != nil && slices.ContainsFunc(successors, func(s *serviceEntry) bool {
+		return s.Path() == x.Path()
+	}) {
+		return // the next process takes the znode over
+	}
+
+	x.cancel()
+	x.work.Wait()
+	_, reg := x.state()
+	if reg == nil {
+		return
+	}
+	// Unlike Drain, Update waits for the end of an outage. If the session expired with a ready
+	// instance, that would become a last resort.
+	_ = reg.Update(ctx, func(i *discovery.Instance) {
+		i.State, i.Since, i.By, i.Why = discovery.Draining, time.Now(), "", "removed from the services setting"
+	})
+	if err := reg.Drain(ctx, nil); err != nil {
+		x.log.Warn(`failed to drain an instance that was removed from the services setting: if callers still use it, run "strata services remove"`,
+			"err", err)
+	}
+}
+
+// abandon stops the health check, and leaves the znode until its session expires.
+func (x *serviceEntry) abandon() {
+	x.cancel()
+	x.work.Wait()
+	if _, reg := x.state(); reg != nil {
+		reg.Abandon()
+	}
+	x.session.release()
+	x.ended.Store(true)
+}
