@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	// quote matches a Go block, with the comment that names the file from which it was copied.
-	quote       = regexp.MustCompile("(?s)<!-- from (\\S+) -->\n\n```go\n(.*?)```")
+	// quote matches a code block, with the comment that names the file from which it was copied.
+	quote       = regexp.MustCompile("(?s)<!-- from (\\S+) -->\n\n```\\w+\n(.*?)```")
 	indentation = regexp.MustCompile(`(?m)^\t+`)
 )
 
@@ -29,7 +29,7 @@ func TestManualQuotesMatchSources(t *testing.T) {
 			text := prose(t, page)
 			quotes := quote.FindAllStringSubmatch(readText(t, page), -1)
 			if markers := strings.Count(text, "\n<!-- from "); markers != len(quotes) {
-				t.Errorf("%s names %d source files, but %d are followed by a blank line and a Go block",
+				t.Errorf("%s names %d source files, but %d are followed by a blank line and a code block",
 					page, markers, len(quotes))
 			}
 			for _, m := range quotes {

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# Usage: with-lock.sh 'http://localhost:8080/v1/locks/holder?path=/locks/job' COMMAND...
+# Runs COMMAND while it holds a lock; see docs/locks.md. It needs Linux, curl and jq.
+url=${1:?usage: with-lock.sh URL COMMAND...} job=
+headers=${STRATA_ADMIN_TOKEN:+Authorization: Bearer $STRATA_ADMIN_TOKEN}
+
+# call METHOD TIMEOUT URL [CURL-FLAG...] sets body. It fails if a retry can help, or else exits.
+call() {
+  body=$(curl -sS -w '%{http_code}' -H @- -X "$1" -m "${@:2}" <<< "$headers") || return
+  local status=${body: -3}
+  body=${body%???}
+  [[ $status == 20[04] ]] && return
+  [[ $status == 409 ]] || echo "$1 $url: $status $body" >&2
+  [[ $status =~ 409|429|5.. ]] && return 1
+  exit 1
+}
+
+now_ms() { read -r uptime _ < /proc/uptime && echo $((10#${uptime/./}0)); }
+
+# renew sets left to the whole seconds for which the job may run, with half a second to kill it.
+renew() {
+  local sent
+  sent=$(now_ms)
+  call PUT 2 "$url" || return
+  left=$(((sent + $(jq .valid_ms <<< "$body") - 500 - $(now_ms)) / 1000))
+  ((left > 0))
+}
+
+release() {
+  { kill -KILL -- "-$job"; wait "$job"; } 2> /dev/null # the job and its children stop first
+  (call DELETE 2 "$url")                               # if this fails, the lock expires
+}
+
+until call POST 40 "$url&ttl=10s&wait=30s" -d "$HOSTNAME"; do sleep 1; done
+headers+=$'\n'"Strata-Handle: $(jq -r .handle <<< "$body")"
+token=$(jq .token <<< "$body")
+trap release EXIT
+until renew; do sleep 1; done # the wait may have used up the validity
+
+trap 'kill -TERM -- "-$job"' INT TERM HUP # renewals continue while the job shuts down
+STRATA_LOCK_TOKEN=$token setsid "${@:2}" &
+job=$!
+# The watchdog kills the job when the validity ends, even if this script is stuck or killed.
+exec 3> >(left=$left setsid bash -c "while read -rt \$left left; do :; done; kill -KILL -- -$job" 2> /dev/null)
+trap '' PIPE
+while sleep 1; kill -0 "$job" 2> /dev/null; do renew && echo "$left" >&3; done
+wait "$job"

@@ -1,0 +1,100 @@
+#!/usr/bin/env python3
+"""Usage: with_lock.py 'http://localhost:8080/v1/locks/holder?path=/locks/job' COMMAND...
+
+Runs COMMAND while it holds a lock; see docs/locks.md. It needs Unix and Python 3.10.
+"""
+import json
+import multiprocessing
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from http.client import HTTPException
+from multiprocessing.connection import Connection
+from typing import Any
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+
+def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: float = 2) -> Any:
+    """Returns the response's JSON, or None if a retry can help. Exits after any other error."""
+    headers = {"Strata-Handle": handle} if handle else {}
+    if token := os.environ.get("STRATA_ADMIN_TOKEN"):
+        headers["Authorization"] = "Bearer " + token
+    try:
+        try:
+            with urlopen(Request(url, body or None, headers, method=method), timeout=timeout) as response:
+                return json.loads(response.read() or "{}")
+        except HTTPError as error:
+            if error.code != 409:
+                print(method, url, error.code, error.read().decode(errors="replace"), file=sys.stderr)
+            if error.code not in (409, 429) and error.code < 500:
+                sys.exit(1)
+    except (OSError, HTTPException) as error:
+        print(method, url, error, file=sys.stderr)
+    return None
+
+
+def renew(url: str, handle: str) -> float | None:
+    """Returns the time until which the job may run, with half a second to kill it."""
+    sent = time.monotonic()
+    grant = call("PUT", url, handle)
+    deadline = sent + grant["valid_ms"] / 1000 - 0.5 if grant else sent
+    return deadline if deadline > time.monotonic() else None
+
+
+def kill(job: subprocess.Popen[bytes], number: int = signal.SIGKILL) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(job.pid, number)  # the job and its children
+
+
+def start_watchdog(job: subprocess.Popen[bytes], deadline: float) -> Connection:
+    """Kills the job at the last deadline that it receives, even if this process is stuck or killed."""
+    receiver, sender = multiprocessing.Pipe(duplex=False)
+    if os.fork() == 0:
+        try:
+            os.setsid()
+            sender.close()
+            while receiver.poll(deadline - time.monotonic()):
+                deadline = receiver.recv()
+        finally:
+            kill(job)
+            os._exit(0)
+    return sender
+
+
+def run_locked(url: str, command: list[str]) -> int:
+    name = socket.gethostname().encode()
+    while not (grant := call("POST", url + "&ttl=10s&wait=30s", body=name, timeout=40)):
+        time.sleep(1)
+    handle, job = grant["handle"], None
+    try:
+        while not (deadline := renew(url, handle)):  # the wait may have used up the validity
+            time.sleep(1)
+
+        for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:  # renewals continue while the job shuts down
+            signal.signal(number, lambda *_: kill(job, signal.SIGTERM) if job else None)
+        environment = dict(os.environ, STRATA_LOCK_TOKEN=str(grant["token"]))
+        job = subprocess.Popen(command, env=environment, start_new_session=True)
+        watchdog = start_watchdog(job, deadline)
+        while True:
+            with suppress(subprocess.TimeoutExpired):
+                status = job.wait(timeout=1)
+                return status if status >= 0 else 128 - status
+            if deadline := renew(url, handle):
+                with suppress(BrokenPipeError):  # the watchdog has killed the job
+                    watchdog.send(deadline)
+    finally:
+        if job:
+            kill(job)  # the job stops first
+            job.wait()
+        with suppress(SystemExit):  # if this fails, the lock expires
+            call("DELETE", url, handle)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # no traceback for Ctrl-C during the wait
+    sys.exit(run_locked(sys.argv[1], sys.argv[2:]) if len(sys.argv) > 2 else __doc__)
