@@ -137,3 +137,12 @@ func TestDefaultBaseMayUseProxyOverTLS(t *testing.T) {
 		}
 	})
 }
+
+func TestForwardWithoutBaseUsesDefaultTransport(t *testing.T) {
+	withInstances(t, func(t *testing.T, x *instances) {
+		r, _ := http.NewRequest(http.MethodGet, "http://other/", nil)
+		if _, err := roundtrip.Forward(nil, r); err != nil {
+			t.Errorf("Forward = %v, want a response", err)
+		}
+	})
+}
