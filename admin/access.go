@@ -112,7 +112,7 @@ type Access struct {
 	// Loopback is the access of loopback clients without a credential while no users are defined:
 	//
 	//   - "": the status, and the handlers that must apply ACLs: Services, Configuration, Tree,
-	//     Locks and Shards in [Config].
+	//     Locks, LockHolder and Shards in [Config].
 	//   - "all": the role [Changes], for every user and proxy on the host.
 	//   - "none", or any other value: no access.
 	Loopback string

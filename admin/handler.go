@@ -125,7 +125,7 @@ type Config struct {
 	// Limits serves /v1/limits and its subpaths. Methods other than GET require the role Changes.
 	Limits http.Handler
 	// Public is optional middleware, typically a rate limiter, for the endpoints that applications
-	// use: Services, Configuration, Tree, Locks and Shards. See [Paths].
+	// use: Services, Configuration, Tree, Locks, LockHolder and Shards. See [Paths].
 	Public func(http.Handler) http.Handler
 	// Metrics are additional collectors to expose at /metrics.
 	Metrics []prometheus.Collector

@@ -83,7 +83,7 @@ func TestConsoleActionsAreAuthorizedAndAudited(t *testing.T) {
 		{"app", "GET", "/v1/locks", "", 200, "by app"},
 		{"bob", "GET", "/v1/tree/find", "", 200, "by bob"},
 		{"app", "GET", "/v1/tree/find", "", 403, "backup"},
-		{"bob", "DELETE", "/v1/tree?path=/x", "", 403, "change"},
+		{"bob", "DELETE", "/v1/tree?path=/x", "", 403, "write"},
 		{"ann", "DELETE", "/v1/tree?path=/x", "", 200, "by ann"},
 		{"ann", "DELETE", "/v1/tree?path=/x", "https://evil.example", 403, "another site"},
 		{"app", "PUT", "/v1/services/api/a", "", 200, "by app"},

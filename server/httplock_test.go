@@ -231,6 +231,22 @@ func TestHTTPLockRequestsFailWithoutQuorum(t *testing.T) {
 	})
 }
 
+func TestHTTPLockIsRefusedImmediatelyAtStartingMember(t *testing.T) {
+	t.Parallel()
+	withEndingCluster(t, "restart without a quorum", func(t *testing.T, c *endingCluster) {
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.servers.Delete(0)
+		c.Restart(0)
+		srv, began := c.server(0), time.Now()
+		postJob("&wait=90s").expect(t, srv, 503)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("POST took %v, want an immediate refusal", took)
+		}
+	})
+}
+
 func TestConcurrentRequestsForOneHTTPLockSucceed(t *testing.T) {
 	t.Parallel()
 	withEndingCluster(t, "all servers", func(t *testing.T, c *endingCluster) {
@@ -288,6 +304,11 @@ func TestHTTPWaiterCanRenewAfterWaitLongerThanTTL(t *testing.T) {
 	atEachServerKind(t, func(t *testing.T, c *endingCluster, node int) {
 		held := c.acquire(c.Node(c.other), jobLock)
 		reply := startWaiter(t.Context(), t, postJob("&ttl=4s"), c.server(node), c.Node(c.other))
+		_, err := data.Put(t.Context(), c.Node(c.other), jobLock+"/note", nil)
+		mustDo(t, "create a child that is not a contender", err)
+		if got := getJob.expect(t, c.server(node), 200); got.Token != held.Token() {
+			t.Errorf("GET = %s, want the holder's token, %d", got.text, held.Token())
+		}
 		time.Sleep(20 * time.Second)
 		mustDo(t, "release the lock", held.Release(t.Context()))
 		grant := (<-reply).expect(t, 200)
@@ -338,7 +359,9 @@ func TestHTTPLockRefusesBadInput(t *testing.T) {
 		} {
 			lockCall{method: "POST", query: query}.expect(t, srv, 400)
 		}
-		lockCall{method: "GET", query: "path=/services/job"}.expect(t, srv, 400)
+		for _, query := range []string{"path=/services/job", "path=job", "path=/"} {
+			lockCall{method: "GET", query: query}.expect(t, srv, 400)
+		}
 		lockCall{method: "POST", query: "path=/a", body: strings.Repeat("x", 4097)}.expect(t, srv, 413)
 		other := lockCall{method: "POST", query: "path=/a", body: strings.Repeat("x", 4096)}.
 			expect(t, srv, 200)

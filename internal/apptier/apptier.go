@@ -232,6 +232,9 @@ func (e *StartingError) Unwrap() error { return e.error }
 
 // AwaitStart waits until the transaction may be submitted again. tiers.AskAgain calls it.
 func (e *StartingError) AwaitStart(ctx context.Context) error {
+	if tiers.IsForClient(ctx) { // await would return immediately, and the caller would spin
+		return &tiers.OpError{Op: e.op.Kind.String(), Path: e.op.Path, Err: e.error}
+	}
 	if err := e.tier.await(ctx, e.op.Path, false); err != nil {
 		return &tiers.OpError{Op: e.op.Kind.String(), Path: e.op.Path, Err: err}
 	}

@@ -26,6 +26,7 @@ const (
 	limited            = "rate limits apply"
 	exemptAdmin        = "exempt: operators need access during an overload"
 	exemptRegistration = "exempt: it keeps service registrations accurate"
+	exemptLease        = "exempt: a delay would cost the holder its lock, or block the next one"
 )
 
 // endpointPolicies has the policy of each endpoint of the admin listener.
@@ -35,6 +36,10 @@ var endpointPolicies = map[string]string{
 	"/v1/config/":  limited,
 	"/v1/services": limited, "/v1/services/": limited, "/v1/http_sd": limited,
 	"/v1/openapi.yaml": limited,
+
+	"PUT /v1/config/value": limited, "PUT /v1/config/rollback": limited,
+	"GET /v1/locks/holder": limited, "POST /v1/locks/holder": limited,
+	"PUT /v1/locks/holder": exemptLease, "DELETE /v1/locks/holder": exemptLease,
 
 	"PUT /v1/services/{service}/{id}/drain":    exemptRegistration,
 	"DELETE /v1/services/{service}/{id}/drain": exemptRegistration,

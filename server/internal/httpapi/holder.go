@@ -14,11 +14,13 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/tally"
 )
 
 const (
@@ -124,11 +126,24 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 	l := &httpLock{path: path, tier: asCaller(r, b.node).Tier(), sessions: b.sessions}
 	switch r.Method {
 	case http.MethodPost:
+		if err := startErr(b.node); err != nil {
+			return err
+		}
 		return l.serveAcquire(ctx, w, r, value)
 	case http.MethodPut, http.MethodDelete:
 		return l.serveHandle(ctx, w, r)
 	}
 	return l.serveHolder(ctx, w)
+}
+
+// startErr returns an error while node is starting. Package lock would wait, although the client can
+// use another server.
+func startErr(node tiers.Provider) error {
+	e := apptier.EntryOf(tally.Below(node.Tier()))
+	if e == nil || e.Startup == nil || e.Startup.Started() {
+		return nil
+	}
+	return e.Startup.StartErr(tiers.Contract{ReplicatedZxids: true}, false)
 }
 
 func badRequest(format string, args ...any) error {
