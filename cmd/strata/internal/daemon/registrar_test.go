@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,8 @@ type host struct {
 	t    *testing.T
 	node discoveryhttp.Node
 	path string
-	down *sync.Map // has the addresses whose checks fail
+	logs bytes.Buffer // may be read after shutDown
+	down *sync.Map    // has the addresses whose checks fail
 }
 
 // fixture observes the service web at a member.
@@ -76,12 +78,15 @@ func (h *host) start() {
 		for i := range next.Services {
 			if check := &next.Services[i].Instance.Check; check.Ask != nil {
 				check.Ask = h.probe
+			} else if check.Probe != nil {
+				addr := next.Services[i].Instance.Addr
+				check.Probe = func(ctx context.Context) error { return h.probe(ctx, addr) }
 			}
 		}
 		return next, err
 	}
 	h.reloader = new(reloader)
-	if err := h.open(&s.Common, slog.New(slog.DiscardHandler)); err != nil {
+	if err := h.open(&s.Common, slog.New(slog.NewTextHandler(&h.logs, nil))); err != nil {
 		h.t.Fatal(err)
 	}
 	h.Start(h.node)
@@ -198,17 +203,36 @@ func TestObsoleteEntryLeavesIfItsSuccessorFails(t *testing.T) {
 	})
 }
 
+func TestObsoleteEntryLeavesIfItsSuccessorIsReplacedWhileStarting(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		defer f.forbidGap()()
+		h.edit(web("b:1", "check-passes: 100"))
+		time.Sleep(5 * time.Second)
+		h.edit(web("c:1", ""))
+		time.Sleep(10 * time.Second)
+		f.expectReady("c:1")
+	})
+}
+
 func TestFailingCheckIsReportedAfterItsFailures(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
-		h := f.startHost(web("a:1", "check-mark: true, check-failures: 3"))
+		h := f.startHost(`{name: web, address: "a:1", check-command: unused, check-every: 1s,
+  check-mark: true, check-failures: 3}`)
 		f.down.Store("a:1", true)
 		time.Sleep(1500 * time.Millisecond)
 		h.expectFailing("")
 		time.Sleep(1600 * time.Millisecond)
 		h.expectFailing("a:1 is down")
+		time.Sleep(5 * time.Second)
 		f.down.Clear()
-		time.Sleep(2 * time.Second)
+		time.Sleep(3 * time.Second)
 		h.expectFailing("")
+
+		h.shutDown()
+		if logs := h.logs.String(); strings.Count(logs, "is failing") != 1 || strings.Count(logs, "working again") != 1 {
+			t.Errorf("log:\n%swant one failure and one recovery", logs)
+		}
 	})
 }
 
@@ -311,6 +335,13 @@ func TestDeniedEntryAffectsNoOtherAndIsRetried(t *testing.T) {
 		h := f.startHost(`{name: /closed, address: "a:1"}`, web("a:1", ""))
 		f.expectReady("a:1")
 		h.expectFailing(tiers.ErrNoAuth.Error())
+		start := time.Now()
+		h.shutDown()
+		if took := time.Since(start); took >= stopTimeout {
+			t.Errorf("the stop took %v of fake time, want no wait for the denied entry", took)
+		}
+		h.start()
+		time.Sleep(time.Second)
 
 		do(tiers.Op{Kind: tiers.OpSetACL, Path: "/closed", ACL: tiers.OpenACL, Version: tiers.AnyVersion})
 		time.Sleep(2 * registerRetry)
