@@ -109,6 +109,7 @@ nav:
   - Performance:
       - bench/RESULTS.md
       - bench/AVAILABILITY.md
+      - bench/INTERFACES.md
       - Method: bench/README.md
   - Internals:
       - ARCHITECTURE.md

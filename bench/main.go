@@ -18,8 +18,10 @@ import (
 	"github.com/strata-coord/strata/bench/config"
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
+	"github.com/strata-coord/strata/bench/discovery/driver/feature"
 	"github.com/strata-coord/strata/bench/discovery/driver/service"
 	"github.com/strata-coord/strata/bench/index"
+	"github.com/strata-coord/strata/bench/interfaces"
 	"github.com/strata-coord/strata/bench/member"
 	"github.com/strata-coord/strata/bench/overload"
 	"github.com/strata-coord/strata/bench/shards"
@@ -34,8 +36,8 @@ const usage = `Usage:
   bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 6 minutes)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
-  bench/run SCENARIO [-quick]        measure one feature: config, discovery, index, library,
-                                     overload, shards or watchers
+  bench/run SCENARIO [-quick]        measure one feature: config, discovery, index, interfaces,
+                                     library, overload, shards or watchers
   bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
@@ -56,7 +58,8 @@ Environment:
                        otherwise profile-guided if packaging/strata.pgo exists)
   STRATA_BIN           measure this server instead of building the working tree
 
-` + availability.Usage + "\n" + overload.Usage + "\n" + overload.LibraryUsage + "\n" + watchers.Usage
+` + availability.Usage + "\n" + interfaces.Usage + "\n" + overload.Usage + "\n" +
+	overload.LibraryUsage + "\n" + watchers.Usage
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
@@ -64,6 +67,9 @@ var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer)
 	"library": overload.RunLibrary, "overload": overload.Run, "shards": shards.Run,
 	"watchers": func(ctx context.Context, args []string, w io.Writer) error {
 		return watchers.Run(ctx, args, describeMachine(), w)
+	},
+	"interfaces": func(ctx context.Context, args []string, w io.Writer) error {
+		return interfaces.Run(ctx, args, describeMachine(), w)
 	},
 	"availability": func(ctx context.Context, args []string, w io.Writer) error {
 		return availability.Run(ctx, args, describeMachine(), w)
@@ -127,6 +133,11 @@ func runCommand(ctx context.Context, args []string) error {
 			return fmt.Errorf("usage: bench %s SPEC", name)
 		}
 		return service.Serve(ctx, args[0], overload.OpenLibrary)
+	case feature.Command:
+		if len(args) != 1 {
+			return fmt.Errorf("usage: bench %s SPEC", name)
+		}
+		return feature.Run(ctx, args[0], interfaces.Open, os.Stdout)
 	case watchers.HelperCommand:
 		return watchers.ServeHelper(ctx, os.Stdin, os.Stdout)
 	case "help":

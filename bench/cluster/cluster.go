@@ -37,6 +37,8 @@ type Kind struct {
 	liveHeap func(ctx context.Context, c *Cluster, i int) (int64, error)
 	// admin enables the admin listener of Strata members on loopback.
 	admin bool
+	// dns enables the DNS listener of Strata members.
+	dns bool
 	// maxAgents replaces the default agent limit of Strata members, unless it is 0.
 	maxAgents int
 	// jvmFlags are additional flags for ZooKeeper's JVM.

@@ -26,6 +26,8 @@ const (
 
 	portAdmin   = portElection // used only by Strata
 	portService = portElection // used only by Service
+	portGossip  = portElection // used only by Consul
+	portDNS     = portTLSClients
 )
 
 // WithTick returns a Kind whose tick, the unit of session timeouts, is d. If d is 0, the default
@@ -87,6 +89,9 @@ func StrataWithAgents(binary string, members int) Kind {
 			}
 			if c.kind.admin {
 				args = append(args, "--admin-listen", c.addr(i, portAdmin), "--trust-loopback")
+			}
+			if c.kind.dns {
+				args = append(args, "--dns-listen", c.addr(i, portDNS))
 			}
 			if c.kind.tick > 0 {
 				args = append(args, "--tick", c.kind.tick.String())

@@ -21,6 +21,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
+	"github.com/strata-coord/strata/bench/discovery/driver/feature"
 	"github.com/strata-coord/strata/bench/discovery/driver/service"
 )
 
@@ -36,7 +37,7 @@ func main() {
 
 func command(ctx context.Context, args []string) error {
 	if len(args) < 2 {
-		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN | etcd burst-clients SPEC | etcd service SPEC")
+		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN | etcd burst-clients SPEC | etcd service SPEC | etcd feature SPEC")
 	}
 	switch args[0] {
 	case "serve":
@@ -51,6 +52,8 @@ func command(ctx context.Context, args []string) error {
 		return burst.Serve(ctx, args[1], openBurstClient, os.Stdin, os.Stdout)
 	case service.Command:
 		return service.Serve(ctx, args[1], openLibrary)
+	case feature.Command:
+		return feature.Run(ctx, args[1], openFeatures, os.Stdout)
 	case "discover":
 		return discover(ctx, args[1])
 	case "values":

@@ -39,7 +39,7 @@ func WriteChart(w io.Writer, r *Run) error {
 		fmt.Fprintf(&bars, `<text x="%d" y="%d" text-anchor="end">%s</text>
 <rect x="%.1f" y="%d" width="%.1f" height="14" fill="%s"/>
 <text x="%.1f" y="%d">%s×</text>
-`, labelRight, y+11, title, x, y, width, color, labelX, y+11, formatNumber(s.Median))
+`, labelRight, y+11, title, x, y, width, color, labelX, y+11, FormatNumber(s.Median))
 		y += rowHeight
 	}
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12" fill="#1a202c">

@@ -9,37 +9,37 @@ import (
 // lowerIsBetter reports whether smaller values of a metric are better.
 func lowerIsBetter(metric string) bool { return metric != "rate" && metric != "kept" }
 
-// formatMetric formats a value with the unit of its metric.
-func formatMetric(metric string, v float64) string {
+// FormatMetric formats a value with the unit of its metric.
+func FormatMetric(metric string, v float64) string {
 	switch metric {
 	case "rate":
-		return formatNumber(v) + "/s"
+		return FormatNumber(v) + "/s"
 	case "cpu":
-		return formatNumber(v) + " µs"
+		return FormatNumber(v) + " µs"
 	case "ns":
-		return formatNumber(v) + " ns"
+		return FormatNumber(v) + " ns"
 	case "idle", "kept":
-		return formatNumber(v*100) + "%"
+		return FormatNumber(v*100) + "%"
 	case "live":
 		if v >= 1<<20 {
-			return formatNumber(v/(1<<20)) + " MiB"
+			return FormatNumber(v/(1<<20)) + " MiB"
 		}
 		if v >= 1<<10 {
-			return formatNumber(v/(1<<10)) + " KiB"
+			return FormatNumber(v/(1<<10)) + " KiB"
 		}
-		return formatNumber(math.Round(v)) + " B"
+		return FormatNumber(math.Round(v)) + " B"
 	}
 	switch { // all other metrics are durations in seconds
 	case v >= 1:
-		return formatNumber(v) + " s"
+		return FormatNumber(v) + " s"
 	case v >= 1e-3:
-		return formatNumber(v*1e3) + " ms"
+		return FormatNumber(v*1e3) + " ms"
 	}
-	return formatNumber(v*1e6) + " µs"
+	return FormatNumber(v*1e6) + " µs"
 }
 
-// formatNumber prints up to two decimals, fewer for larger numbers, and separates thousands.
-func formatNumber(v float64) string {
+// FormatNumber prints up to two decimals, fewer for larger numbers, and separates thousands.
+func FormatNumber(v float64) string {
 	switch {
 	case v >= 100 || v == math.Trunc(v):
 		s := fmt.Sprintf("%.0f", v)
@@ -61,9 +61,9 @@ func formatRatios(ratios []float64) string {
 	if !ok {
 		return ""
 	}
-	text := formatNumber(s.Median) + "×"
+	text := FormatNumber(s.Median) + "×"
 	if len(ratios) > 1 {
-		text += fmt.Sprintf(" (%s–%s)", formatNumber(s.Min), formatNumber(s.Max))
+		text += fmt.Sprintf(" (%s–%s)", FormatNumber(s.Min), FormatNumber(s.Max))
 	}
 	return text
 }
@@ -90,7 +90,7 @@ func (s *Sample) Summary() string {
 	var parts []string
 	for _, m := range metricLabels {
 		if v, _ := s.Metric(m.metric); s.reportable(m.metric) {
-			parts = append(parts, m.label+" "+formatMetric(m.metric, v))
+			parts = append(parts, m.label+" "+FormatMetric(m.metric, v))
 		}
 	}
 	if len(s.Errors) > 0 {

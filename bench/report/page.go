@@ -107,7 +107,7 @@ func tableLine(cells ...string) string { return "| " + strings.Join(cells, " | "
 // on the system, and otherwise an empty string.
 func (r *Run) cell(workload, system, metric string) string {
 	if v, ok := r.median(workload, system, metric); ok {
-		return formatMetric(metric, v)
+		return FormatMetric(metric, v)
 	}
 	if slices.ContainsFunc(r.samplesOf(workload, system), func(s Sample) bool { return s.Failed != "" }) {
 		return "failed"
@@ -125,8 +125,8 @@ func (r *Run) cellWithTrials(workload, system, metric string) string {
 		}
 	}
 	if s, _ := summarize(values); len(values) > len(r.byRound(workload, system, metric)) {
-		text += fmt.Sprintf(" (%s–%s, %d trials)", formatMetric(metric, s.Min),
-			formatMetric(metric, s.Max), len(values))
+		text += fmt.Sprintf(" (%s–%s, %d trials)", FormatMetric(metric, s.Min),
+			FormatMetric(metric, s.Max), len(values))
 	}
 	return text
 }
@@ -186,7 +186,7 @@ func (r *Run) latencyLines() (lines []string) {
 		cells := r.cells(row, r.cell)
 		for i, system := range []string{Strata, ZooKeeper, Etcd} {
 			if p99, ok := r.median(r.workloadOf(row, system), system, "p99"); ok {
-				cells[i+1] += " / " + formatMetric("p99", p99)
+				cells[i+1] += " / " + FormatMetric("p99", p99)
 			}
 		}
 		lines = append(lines, tableLine(cells...))

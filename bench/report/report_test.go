@@ -181,7 +181,7 @@ func TestFormatMetricChoosesUnits(t *testing.T) {
 		{"live", 1536, "1.50 KiB"}, {"ns", 349.6, "350 ns"}, {"kept", 0.953, "95.3%"},
 		{"cpu", 4.44, "4.44 µs"},
 	} {
-		if got := formatMetric(c.metric, c.v); got != c.want {
+		if got := FormatMetric(c.metric, c.v); got != c.want {
 			t.Errorf("%s %v: got %q, want %q", c.metric, c.v, got, c.want)
 		}
 	}
