@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 )
@@ -201,6 +202,38 @@ func TestOnlyPollsStreamsAndLockRequestsWait(t *testing.T) {
 		r.Header.Set("Accept", c.accept)
 		if got := httpapi.Waits(r); got != c.want {
 			t.Errorf("Waits(%s %s, Accept %q) = %v, want %v", c.method, c.target, c.accept, got, c.want)
+		}
+	}
+}
+
+func TestPollsOfDifferentIdentitiesShareNothing(t *testing.T) {
+	t.Parallel()
+	s := startTeamServer(t)
+	const path = "/config/red/secret"
+	responses := map[string]chan *httptest.ResponseRecorder{}
+	poll := func(user string) {
+		r := httptest.NewRequestWithContext(t.Context(), "GET",
+			"https://localhost/v1/config/value?index=0&wait=10m&path="+path, nil)
+		r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
+		response := make(chan *httptest.ResponseRecorder, 1)
+		responses[user] = response
+		go func() {
+			w := httptest.NewRecorder()
+			s.AdminHandler().ServeHTTP(w, r)
+			response <- w
+		}()
+	}
+	poll("red")
+	polltest.Until(t, "the poll waits", time.Millisecond, time.Minute, func() bool {
+		return s.admin.waiting.inUse() == 1
+	})
+	poll("blue")
+
+	_, err := data.Put(t.Context(), s.super, path, []byte("hunter2"))
+	mustDo(t, "create the value", err)
+	for user, want := range map[string]int{"red": 200, "blue": 403} {
+		if w := <-responses[user]; w.Code != want {
+			t.Errorf("poll of %s = %d %s, want %d", user, w.Code, w.Body, want)
 		}
 	}
 }

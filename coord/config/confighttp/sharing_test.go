@@ -48,10 +48,14 @@ func newCountingFixture(t *testing.T, route string) (_ *fixture, _ *readCounter,
 // stalledWriter is a client that reads nothing until resume is closed.
 type stalledWriter struct {
 	http.ResponseWriter
+	t      *testing.T
 	resume chan struct{}
 }
 
 func (w stalledWriter) Write(b []byte) (int, error) {
+	if len(b) > 1<<20 {
+		w.t.Errorf("write of %d bytes, want a large response to be streamed", len(b))
+	}
 	<-w.resume
 	return w.ResponseWriter.Write(b)
 }
@@ -74,7 +78,7 @@ func TestEqualPollsShareWatchAndReads(t *testing.T) {
 					if !c.shared {
 						responses = responses[:2]
 					}
-					stalled := stalledWriter{httptest.NewRecorder(), make(chan struct{})}
+					stalled := stalledWriter{httptest.NewRecorder(), t, make(chan struct{})}
 					defer close(stalled.resume)
 					go f.handler.ServeHTTP(stalled, httptest.NewRequest("GET", "/v1/config/"+poll, nil))
 					var polls sync.WaitGroup
@@ -120,5 +124,22 @@ func TestPollThatJoinsOthersIsCheckedAgainstACL(t *testing.T) {
 		if took := time.Since(began); w.Code != http.StatusForbidden || took > time.Second {
 			t.Errorf("poll = %d after %v, want 403 within a second", w.Code, took)
 		}
+	})
+}
+
+func TestEqualPollsShareErrorResponse(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, _, poll := newCountingFixture(t, "values")
+		var polls sync.WaitGroup
+		for range 2 {
+			polls.Go(func() {
+				if w := f.send(http.MethodGet, poll, ""); w.Code != http.StatusNotFound {
+					t.Errorf("poll of a deleted prefix = %d %s, want 404", w.Code, w.Body)
+				}
+			})
+		}
+		synctest.Wait()
+		f.change("delete")
+		polls.Wait()
 	})
 }

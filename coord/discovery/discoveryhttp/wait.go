@@ -71,7 +71,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		h.stream(ctx, w, v, watcher)
 		return
 	}
-	if x.Wait > 0 && x.Index != 0 {
+	if x.Index != 0 {
 		h.poll(ctx, v, watcher, x)
 	}
 	set := watcher.Set()
