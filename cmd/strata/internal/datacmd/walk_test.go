@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -107,5 +108,26 @@ func TestEditACLsKeepsConcurrentChange(t *testing.T) {
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/b", Want: tiers.WantACL})
 	if want := add("web")(add("other")(tiers.OpenACL)); !slices.Equal(v.ACL, want) {
 		t.Errorf("ACL of /b = %v, %v, want %v", v.ACL, err, want)
+	}
+}
+
+func TestRecursiveACLChangeContinuesAfterDenials(t *testing.T) {
+	tier := newCountingTier(t, "/t/hidden", "/t/open/leaf", "/t/readonly")
+	tree, cmd := fixedTree{tier}, new(cobra.Command)
+	cmd.SetErr(t.Output())
+	for path, entry := range map[string]string{"/t/hidden": "sasl:other:a", "/t/readonly": "world:anyone:r"} {
+		if err := new(aclCommand).replaceACLs(t.Context(), tree, cmd, []string{path, entry}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	acl := &aclCommand{recursive: true}
+	grantErr := acl.grant(t.Context(), tree, cmd, []string{"sasl:web:r", "/t"})
+	// This ACL removes the permission to list, so only the earlier listings reach the leaf.
+	setErr := acl.replaceACLs(t.Context(), tree, cmd, []string{"/t", "world:anyone:a"})
+	for command, err := range map[string]error{"grant": grantErr, "set": setErr} {
+		if !errors.Is(err, tiers.ErrNoAuth) || !strings.HasPrefix(err.Error(), "3 changed, 2 denied") {
+			t.Errorf("acl %s = %v, want 3 changed and 2 denied", command, err)
+		}
 	}
 }
