@@ -51,7 +51,7 @@ func readTTLTarget(ctx context.Context, t tiers.Tier, path string, fresh bool) (
 			tiers.ErrNoAuth)
 	case err != nil && z.exists:
 		return ttlTarget{}, err
-	case v.MarksTTLs && z.exists && !v.HasTTL:
+	case v.MarksTTLs && !v.HasTTL:
 		z.refusal = errNoTTL
 	case c.ExtendedOps:
 		z.guard = []tiers.Op{{Kind: tiers.OpCheckCzxid, Path: path, AsOf: v.Stat.Czxid}}

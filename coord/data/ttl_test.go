@@ -257,3 +257,22 @@ func TestTxnPutWithTTLSeesEarlierOperations(t *testing.T) {
 		})
 	}
 }
+
+func TestPutWithTTLReportsDeniedWrite(t *testing.T) {
+	tree := memtier.New(memtier.Options{})
+	defer tree.Close()
+	_, err := tiers.Do(t.Context(), tree, tiers.Txn{Ops: []tiers.Op{{
+		Kind: tiers.OpCreate, Path: "/x", Mode: tiers.PersistentTTL, TTL: time.Hour,
+		ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}},
+	}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, write := range ttlWriters {
+		for _, path := range []string{"/x", "/x/child"} {
+			if err := write(t.Context(), memNode{tree}, path); !errors.Is(err, strata.ErrNoAuth) {
+				t.Errorf("%s of %s = %v, want ErrNoAuth", name, path, err)
+			}
+		}
+	}
+}
