@@ -18,7 +18,7 @@ const (
 	holderServicePath = "/services"
 )
 
-// sharedLocks are held for long times by Go and ZooKeeper clients, so that a fault usually meets
+// sharedLocks are held for long times by all kinds of clients, so that a fault usually meets
 // a holder and a waiting contender. The first is a read-write lock, and the others are mutexes.
 var sharedLocks = []string{"/locks/shared-rw", "/locks/a", "/locks/b", "/locks/c", "/locks/d"}
 
@@ -44,7 +44,7 @@ func busyRecipes(opts ...lock.Option) []lockholders.Recipe {
 func lockQueues() []string {
 	return append([]string{
 		"/locks/mutex", "/locks/rw", "/locks/semaphore", "/locks/semaphore-__lock__",
-		"/locks/curator/locks", "/locks/curator/leases",
+		"/locks/curator/locks", "/locks/curator/leases", httpLock,
 	}, sharedLocks...)
 }
 

@@ -37,13 +37,15 @@ const (
 	holderRecoveryLimit = 150 * time.Second
 )
 
-// TestLockHolders checks mutual exclusion and fencing tokens while Go and ZooKeeper clients compete
-// for locks at members, at agents and behind a relay. It runs the clients of the searches in
-// package coord/lock on the servers of TestSessionOrder. See docs/internals/fault-testing.md.
+// TestLockHolders checks mutual exclusion and fencing tokens while Go, ZooKeeper and HTTP clients
+// compete for locks at members, at agents and behind a relay. It runs the clients of the searches
+// in package coord/lock on the servers of TestSessionOrder. See docs/internals/fault-testing.md.
 func TestLockHolders(t *testing.T) {
 	checked := longtest.SafetySearch(t,
 		"Go grants at members", "Go grants at agents", "Go grants behind a relay", "lost Go locks",
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
+		"HTTP grants at members", "HTTP grants at agents", "HTTP grants behind a relay",
+		movedRenewals, movedReleases,
 		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
 		flappingExpiries,
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
@@ -51,7 +53,11 @@ func TestLockHolders(t *testing.T) {
 		savedreads.Reads, savedreads.Batches, savedreads.Refusals)
 	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			faketime.Test(t, func(t *testing.T) { newHolderRun(t, seed, checked).run() })
+			faketime.Test(t, func(t *testing.T) {
+				if err := newHolderRun(t, seed, checked).run(); err != nil {
+					t.Errorf("seed %d violates %v", seed, err)
+				}
+			})
 		})
 	}
 }
@@ -63,6 +69,7 @@ type holderRun struct {
 	cluster  *nemesisCluster
 	ledger   *lockholders.Ledger
 	checked  *longtest.Coverage
+	bug      holderBug // nil except in TestInjectedBugsBreakHTTPLocks
 	// restores enables restores. They end the sessions of all holders, which can hide other bugs.
 	restores bool
 	backup   bytes.Buffer // taken before the first fault
@@ -95,7 +102,8 @@ func newHolderRun(t *testing.T, seed uint64, checked *longtest.Coverage) *holder
 	return x
 }
 
-func (x *holderRun) run() {
+// run returns the violation that the ledger finds, and reports other failures to the test.
+func (x *holderRun) run() error {
 	ctx, stop := context.WithCancel(x.t.Context())
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -105,6 +113,10 @@ func (x *holderRun) run() {
 	for i := range zooKeeperHolders {
 		client := x.newZooKeeperClient(i)
 		clients.Go(func() { client.Run(ctx) })
+	}
+	x.serveHTTP()
+	for i := range httpHolders {
+		clients.Go(func() { x.contendOverHTTP(ctx, i) })
 	}
 	time.Sleep(5 * time.Second)
 	if _, err := x.cluster.Node(0).Backup(ctx, &x.backup, false); err != nil {
@@ -122,9 +134,7 @@ func (x *holderRun) run() {
 		clients.Wait()
 		load.checkCalm()
 	}
-	if err := x.ledger.Check(); err != nil {
-		x.t.Errorf("seed %d violates %v", x.scenario.Seed, err)
-	}
+	return x.ledger.Check()
 }
 
 // injectFaults runs the rounds of overlapping faults. It returns an error if the cluster does not
