@@ -159,6 +159,7 @@ func Handler(cfg Config) (http.Handler, error) {
 	}
 	cfg.complete()
 	h := handler{cfg: cfg, monitor: newMonitor(&cfg), denials: new(denialLimiter)}
+	h.users = &userMonitor{access: cfg.Access}
 	registry, err := newRegistry(h.monitor)
 	if err != nil {
 		return nil, err
@@ -196,6 +197,7 @@ type handler struct {
 	cfg     Config
 	monitor *monitor
 	denials *denialLimiter
+	users   *userMonitor
 }
 
 // reserveConnections limits concurrent requests that can block on a stalled member, so that

@@ -11,16 +11,11 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/longpoll"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
-const (
-	// userCheckInterval is how often an idle stream checks whether the users have changed.
-	userCheckInterval = time.Second
-	// closeTimeout is how long a revoked stream waits for a client that has stopped reading.
-	closeTimeout = time.Second
-)
+// closeTimeout is how long a revoked stream waits for a client that has stopped reading.
+const closeTimeout = time.Second
 
 var errRevoked = errors.New("the caller's permissions were revoked during the request")
 
@@ -43,7 +38,7 @@ func respondsLate(r *http.Request) bool {
 func (h handler) serveReauthorized(
 	need privilege, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
 ) (no *refusal, started bool) {
-	gated := &gatedWriter{ResponseWriter: w, access: h.cfg.Access, authorize: func() *refusal {
+	gated := &gatedWriter{ResponseWriter: w, monitor: h.users, authorize: func() *refusal {
 		now, no := h.admit(r, need)
 		lost := func(id tiers.Identity) bool { return !slices.Contains(now.identities, id) }
 		if no == nil && slices.ContainsFunc(IdentitiesOf(r), lost) {
@@ -69,11 +64,11 @@ func (h handler) serveReauthorized(
 // gatedWriter passes a response on only while authorize permits that. A refusal is final.
 type gatedWriter struct {
 	http.ResponseWriter
-	access    *Access
+	monitor   *userMonitor
 	authorize func() *refusal
 
 	mu      sync.Mutex // guards the fields below while the handler runs
-	users   []User     // as of the last call of authorize
+	users   *[]User    // as of the last call of authorize
 	started bool       // part of the response has been passed on
 	refused *refusal
 }
@@ -86,14 +81,16 @@ func (g *gatedWriter) serveStream(next http.HandlerFunc, r *http.Request) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	monitor.Go(func() {
-		for retry.Sleep(ctx, userCheckInterval) == nil {
-			if !g.permitted(false) {
-				// Without support for deadlines, a blocked write ends when the client disconnects.
-				control := http.NewResponseController(g.ResponseWriter)
-				_ = control.SetWriteDeadline(time.Now().Add(closeTimeout))
-				cancel(errRevoked)
+		// Take the snapshot first, so that a change during the check ends the wait.
+		for seen := g.monitor.snapshot(); g.permitted(false); seen = g.monitor.snapshot() {
+			if g.monitor.awaitChange(ctx, seen) != nil {
+				return
 			}
 		}
+		// Without support for deadlines, a blocked write ends when the client disconnects.
+		control := http.NewResponseController(g.ResponseWriter)
+		_ = control.SetWriteDeadline(time.Now().Add(closeTimeout))
+		cancel(errRevoked)
 	})
 	next(g, r.WithContext(ctx))
 }
@@ -107,8 +104,8 @@ func (g *gatedWriter) permitted(sends bool) bool {
 		return false
 	}
 	// Read the users first, so that a change during authorize causes another check.
-	if users := g.access.currentUsers(); !g.started || !slices.Equal(users, g.users) {
-		g.users = slices.Clone(users)
+	if users := g.monitor.snapshot(); !g.started || users != g.users {
+		g.users = users
 		if g.refused = g.authorize(); g.refused != nil {
 			return false
 		}

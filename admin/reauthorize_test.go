@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
@@ -92,6 +93,7 @@ func TestStreamIsAuthorizedAgainWhenUsersChange(t *testing.T) {
 					users.Store(&[]admin.User{ann})
 					stream := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 						io.WriteString(w, "early")
+						synctest.Wait() // for the stream's first check
 						users.Store(&c.after)
 						if c.busy {
 							if _, err := io.WriteString(w, " late"); err != nil {
@@ -126,4 +128,33 @@ func TestStreamIsAuthorizedAgainWhenUsersChange(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestIdleStreamsShareTheCheckOfUsers(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const streams, seconds = 20, 10
+		var checks atomic.Int64
+		h, err := admin.Handler(admin.Config{Status: leaderStatus,
+			Services: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),
+			Access: &admin.Access{Users: func() []admin.User {
+				checks.Add(1)
+				return []admin.User{{Name: "ann", Role: admin.Reads, Token: "token-of-16-letters"}}
+			}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range streams {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one/v1/services/api", nil)
+			r.Header.Set("Authorization", "Bearer token-of-16-letters")
+			r.Header.Set("Accept", "text/event-stream")
+			go h.ServeHTTP(httptest.NewRecorder(), r)
+			synctest.Wait()
+		}
+
+		checks.Store(0)
+		<-time.After(seconds*time.Second + time.Millisecond)
+		if got := checks.Load(); got != seconds {
+			t.Errorf("checks of the users = %d, want %d", got, seconds)
+		}
+	})
 }
