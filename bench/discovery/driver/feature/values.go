@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 )
 
 // These are prefixes on Strata's default routes.
@@ -253,7 +256,10 @@ func syncChange(t *trial) (operation, error) {
 	}
 	writer, err := t.open(t.ctx, HTTP, t.Spec)
 	return operation{
-		before: func() error { return awaitFile(stored) },
+		// File sync batches changes for a second after each pass, which is not the cost of a change.
+		before: func() error {
+			return cmp.Or(awaitFile(stored), burst.Sleep(t.ctx, 1100*time.Millisecond))
+		},
 		do: func() error {
 			value := t.newValue(valueSize)
 			if err := writer.Put(paths[0], value); err != nil {
