@@ -454,8 +454,21 @@ func TestStoppingServerWithdrawsHTTPWaiters(t *testing.T) {
 	})
 }
 
-// If the response to such a renewal were lost, the client would rely on its previous, longer lease.
-func TestLowerMaxSessionTimeoutDoesNotShortenHTTPLock(t *testing.T) {
+func TestEndedHTTPLockIsLostImmediatelyAtEveryServer(t *testing.T) {
+	atEachServerKind(t, func(t *testing.T, c *endingCluster, node int) {
+		grant := postJob("&ttl=40s").expect(t, c.server(node), 200)
+		id, err := strconv.ParseUint(getJob.expect(t, c.server(node), 200).Session, 0, 64)
+		mustDo(t, "parse the session ID", err)
+		c.end(c.other, tiers.SessionID(id))
+		for i := range 5 {
+			grant.then("PUT").expect(t, c.server(i), 410)
+			grant.then("DELETE").expect(t, c.server(i), 204)
+		}
+		postJob("&wait=0s").expect(t, c.server(node), 409) // the lease has not run out
+	})
+}
+
+func TestLowerMaxSessionTimeoutShortensSessionsButNotHTTPLocks(t *testing.T) {
 	withSimulatedNetwork(t, func(t *testing.T, network *simnet.Net) {
 		cfg := coord.Config{
 			Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:7400", Network: network.Host("127.0.0.1"),
@@ -468,17 +481,47 @@ func TestLowerMaxSessionTimeoutDoesNotShortenHTTPLock(t *testing.T) {
 			mustDo(t, "wait for the member", node.Ready(t.Context()))
 			return srv, node
 		}
-		srv, _ := open()
+		srv, node := open()
 		grant := postJob("&ttl=40s").expect(t, srv, 200)
+		other := lockCall{method: "POST", query: "path=/a&ttl=40s"}.expect(t, srv, 200)
+		owner, err := node.Sessions().Open(t.Context(), 40*time.Second, func(error) {})
+		mustDo(t, "open a session", err)
+		_, err = node.Tier().Submit(t.Context(), tiers.Txn{Session: owner.ID, Ops: []tiers.Op{
+			{Kind: tiers.OpCreate, Path: "/e", Mode: tiers.Ephemeral, ACL: tiers.OpenACL},
+		}}).Wait(t.Context())
+		mustDo(t, "create an ephemeral znode", err)
 		mustDo(t, "close the server", srv.Close())
 
 		cfg.MaxSessionTimeout = 10 * time.Second
-		srv, node := open()
+		srv, node = open()
 		defer srv.Close()
 		polltest.Until(t, "the maximum applies", 100*time.Millisecond, 30*time.Second,
 			func() bool { return node.Settings().MaxSessionTimeout == cfg.MaxSessionTimeout })
-		if got := grant.then("PUT").expect(t, srv, 200); got.ValidMS != grant.ValidMS {
-			t.Errorf("valid_ms = %d, want %d", got.ValidMS, grant.ValidMS)
+		resumed, err := node.Sessions().Attach(t.Context(), owner.ID, owner.Password[:], owner.Timeout,
+			func(error) {})
+		mustDo(t, "resume the session", err)
+		if resumed.Timeout != cfg.MaxSessionTimeout {
+			t.Errorf("timeout of the resumed session = %v, want %v", resumed.Timeout, cfg.MaxSessionTimeout)
 		}
+		other.then("DELETE").expect(t, srv, 204)
+
+		// If the response to this renewal were lost, the client would rely on its previous lease.
+		grant.then("PUT").expect(t, srv, 400)
+		postJob("&wait=1m").expect(t, srv, 200)
+		if early := time.Until(grant.until); early > 0 {
+			t.Errorf("the lock passed on %v before the client's deadline", early)
+		}
+	})
+}
+
+func TestHTTPRenewalAboveMaxSessionTimeoutIsRefused(t *testing.T) {
+	atEachServerKind(t, func(t *testing.T, c *endingCluster, node int) {
+		grant := postJob("").expect(t, c.server(node), 200)
+		grant.Handle = editHandle(t, grant.Handle, func(b []byte) []byte {
+			binary.BigEndian.PutUint64(b[24:], uint64(time.Hour))
+			return b
+		})
+		grant.then("PUT").expect(t, c.server(node), 400)
+		grant.then("DELETE").expect(t, c.server(node), 204)
 	})
 }

@@ -215,12 +215,7 @@ func firstContender(
 // lowest returns the contender with the lowest sequence number. It returns "" if there is none, or
 // if that contender belongs to a read-write lock, because all exclusive ones are then waiting.
 func lowest(children []string) string {
-	name, mode, best := "", locknames.None, int64(-1)
-	for _, child := range children {
-		if k, n := locknames.Parse(child); isAny(k) && (best < 0 || n < best) {
-			name, mode, best = child, k, n
-		}
-	}
+	name, mode := locknames.First(children)
 	if mode != locknames.Exclusive {
 		return ""
 	}

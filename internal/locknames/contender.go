@@ -16,6 +16,17 @@ const (
 	Reader
 )
 
+// First returns the contender with the lowest sequence number, or "" and None if there is none.
+func First(children []string) (first string, mode Mode) {
+	var lowest int64
+	for _, name := range children {
+		if m, n := Parse(name); m != None && (first == "" || n < lowest) {
+			first, mode, lowest = name, m, n
+		}
+	}
+	return first, mode
+}
+
 // Parse returns the mode and the sequence number in the name or path of a contender's znode.
 func Parse(name string) (mode Mode, sequence int64) {
 	if len(name) < sequenceDigits {

@@ -58,5 +58,3 @@ func BenchmarkOpenClose(b *testing.B) {
 		}
 	}
 }
-
-func (stubReplicated) OwnerTimeout(tiers.SessionID) time.Duration { return 0 }

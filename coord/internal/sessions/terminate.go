@@ -3,6 +3,7 @@ package sessions
 import (
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -12,8 +13,9 @@ import (
 // until the log ends the session, so that its znodes are deleted in all tiers together.
 
 var (
-	errTerminated  = fmt.Errorf("%w: an administrator has ended it", tiers.ErrSessionExpired)
-	errTerminating = fmt.Errorf("%w: an administrator has ended the session, which expires when its lease has run out", tiers.ErrUnavailable)
+	errTerminated  = fmt.Errorf("%w: %w", tiers.ErrSessionExpired, sessioninfo.ErrEnded)
+	errTerminating = fmt.Errorf("%w: %w, which expires when its lease has run out",
+		tiers.ErrUnavailable, sessioninfo.ErrEnded)
 )
 
 // Terminate disconnects the holder of a session that an administrator has ended, and rejects its

@@ -43,7 +43,8 @@ const (
 //     from when the client sent it. For a POST, that follows from the session's registration. A PUT
 //     waits until a quorum has confirmed it.
 //   - A lock counts as lost or released only if a linearizable read shows that its znode is
-//     deleted. An error of the session table may only mean that another request has attached it.
+//     deleted, or if an administrator has ended its session. Any other error of the session table
+//     may only mean that another request has attached the session.
 type Holder struct {
 	mu       sync.Mutex // guards backend and stopped
 	backend  *holderBackend
@@ -157,7 +158,9 @@ func describeClient(r *http.Request) *sessioninfo.Record {
 	if len(from.Identities) > 0 {
 		d.Identity, d.OtherIdentities = from.Identities[0], from.Identities[1:]
 	}
-	return sessioninfo.NewRecord(d, nil)
+	record := sessioninfo.NewRecord(d, nil)
+	record.FixedTimeout = r.Method != http.MethodDelete // a client that releases needs no lease
+	return record
 }
 
 // httpLock is the lock at path, as one request accesses it.
@@ -195,7 +198,7 @@ func (l *httpLock) serveHolder(ctx context.Context, w http.ResponseWriter) error
 			return &tiers.ContractError{Tier: c.Tier, Path: l.path, What: "a lock",
 				Hint: "route the path to the strong tier, or to the readonly one"}
 		}
-		name := firstContender(queue.Children)
+		name, _ := locknames.First(queue.Children)
 		if name == "" {
 			return httpjson.WithStatus(http.StatusNotFound, fmt.Errorf("the lock %s is free", l.path))
 		}
@@ -215,15 +218,4 @@ func (l *httpLock) serveHolder(ctx context.Context, w http.ResponseWriter) error
 		httpjson.Write(w, info)
 		return nil
 	}
-}
-
-// firstContender returns the contender with the lowest sequence number, or "" if there is none.
-func firstContender(children []string) (first string) {
-	var lowest int64
-	for _, name := range children {
-		if mode, n := locknames.Parse(name); mode != locknames.None && (first == "" || n < lowest) {
-			first, lowest = name, n
-		}
-	}
-	return first
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -88,7 +89,9 @@ func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *ht
 
 	arrived := time.Now()
 	token, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
-		h.ttl = attached.Timeout // the member decides, and its bounds may have changed
+		// Promise no more than the handle's TTL, because a later renewal can return to it. A member
+		// of release 0.11.0 grants less if its maximum has been lowered.
+		h.ttl = min(h.ttl, attached.Timeout)
 		l.sessions.Touch(h.session)
 		poll := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
 		for l.sessions.SafeUntil(h.session).Before(arrived.Add(h.ttl)) {
@@ -104,7 +107,7 @@ func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *ht
 	return err
 }
 
-// release closes the session of h, and returns nil once its znode is deleted.
+// release closes the session of h, and returns nil once the lock is lost.
 func (l *httpLock) release(ctx context.Context, h lockHandle) error {
 	_, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
 		if _, err := l.sessions.Close(ctx, attached).Wait(ctx); err != nil {
@@ -123,7 +126,7 @@ func (l *httpLock) release(ctx context.Context, h lockHandle) error {
 }
 
 // withSession calls f while the session of h is attached, and returns the fencing token. It retries
-// if another request for h takes the session, and returns lock.ErrLost if the znode is deleted.
+// if another request for h takes the session, and returns lock.ErrLost if the lock is lost.
 func (l *httpLock) withSession(
 	ctx context.Context, h lockHandle, f func(context.Context, tiers.Lease) error,
 ) (token int64, err error) {
@@ -138,9 +141,12 @@ func (l *httpLock) withSession(
 		ctx, cut := context.WithCancelCause(ctx)
 		defer cut(nil)
 		attached, err := l.sessions.Attach(ctx, h.session, h.password[:], h.ttl, cut)
-		if errors.Is(err, tiers.ErrBadPassword) {
+		switch {
+		case errors.Is(err, tiers.ErrBadPassword):
 			return errBadHandle
-		} else if err != nil {
+		case errors.Is(err, sessioninfo.ErrEnded):
+			return l.lostError("an administrator has ended its session")
+		case err != nil:
 			return err
 		}
 		defer l.sessions.Detach(attached)
@@ -157,8 +163,12 @@ func (l *httpLock) readToken(ctx context.Context, h lockHandle) (int64, error) {
 	result, err := tiers.Uncached(l.tier).Follow(ctx, q, nil).Wait(ctx)
 	stat := &result.View.Stat
 	if errors.Is(err, tiers.ErrNoNode) || err == nil && stat.EphemeralOwner != h.session {
-		return 0, httpjson.WithStatus(http.StatusGone, fmt.Errorf(
-			"%s: %w, because it has expired or was released or deleted: stop the work", l.path, lock.ErrLost))
+		return 0, l.lostError("it has expired or was released or deleted")
 	}
 	return int64(stat.Czxid), err
+}
+
+func (l *httpLock) lostError(reason string) error {
+	return httpjson.WithStatus(http.StatusGone,
+		fmt.Errorf("%s: %w, because %s: stop the work", l.path, lock.ErrLost, reason))
 }

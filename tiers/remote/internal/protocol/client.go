@@ -15,6 +15,7 @@ type ClientClaim struct {
 	OtherIdentities []string
 	Tag             string
 	Watches         int64 // the number of watches plus one, or 0 if it is unknown
+	FixedTimeout    bool  // see sessioninfo.Record; release 0.11.0 neither sends nor reads it
 }
 
 // ClaimOf returns the claim for the client that r describes. r may be nil.
@@ -23,6 +24,7 @@ func ClaimOf(r *sessioninfo.Record) ClientClaim {
 	return ClientClaim{
 		Own: d.Client == "", Address: d.Client, Identity: d.Identity,
 		OtherIdentities: d.OtherIdentities, Tag: d.Tag, Watches: int64(watches) + 1,
+		FixedTimeout: r != nil && r.FixedTimeout,
 	}
 }
 
@@ -30,12 +32,12 @@ func ClaimOf(r *sessioninfo.Record) ClientClaim {
 func (c *ClientClaim) Equal(o *ClientClaim) bool {
 	return c.Own == o.Own && c.Address == o.Address && c.Identity == o.Identity &&
 		slices.Equal(c.OtherIdentities, o.OtherIdentities) && c.Tag == o.Tag &&
-		c.Watches == o.Watches
+		c.Watches == o.Watches && c.FixedTimeout == o.FixedTimeout
 }
 
 // Size returns an upper bound on the encoded size of a ClientUpdate with this claim.
 func (c *ClientClaim) Size() int {
-	n := 40 + len(c.Address) + len(c.Identity) + len(c.Tag)
+	n := 41 + len(c.Address) + len(c.Identity) + len(c.Tag)
 	for _, name := range c.OtherIdentities {
 		n += 3 + len(name)
 	}

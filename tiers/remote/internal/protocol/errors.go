@@ -45,7 +45,7 @@ var sentinels = []error{
 	17: tiers.ErrUnavailable, 18: tiers.ErrNoSpace, 19: tiers.ErrUnknownOutcome,
 	20: tiers.ErrStale, 21: tiers.ErrContract, 22: tiers.ErrClosed, 23: tiers.ErrSealed,
 	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
-	27: sessioninfo.ErrNoIDs, 28: locknames.ErrMisordered,
+	27: sessioninfo.ErrNoIDs, 28: locknames.ErrMisordered, 29: sessioninfo.ErrEnded,
 }
 
 // wireTexts holds the messages that are sent for some unwrapped sentinel errors. They differ from

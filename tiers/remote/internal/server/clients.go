@@ -34,6 +34,7 @@ func (ac *agentConn) describeClient(c *protocol.ClientClaim) sessioninfo.Descrip
 // newClient returns the record for a session that the agent opens or attaches.
 func (ac *agentConn) newClient(c *protocol.ClientClaim) *sessioninfo.Record {
 	r := sessioninfo.NewRecord(ac.describeClient(c), nil)
+	r.FixedTimeout = c.FixedTimeout
 	r.SetWatches(int(c.Watches - 1))
 	return r
 }
