@@ -100,22 +100,33 @@ var errRecovering = errors.New("check: passing, but more consecutive successes a
 func (r *Registration) applyCheckResult(err error) {
 	v := &r.verdict
 	changed := v.add(&r.check, err)
-	if !r.check.Mark {
-		r.mu.Lock()
-		switch {
-		case v.healthy:
-			r.checkErr = nil
-		case err != nil:
-			r.checkErr = err
-		default:
-			r.checkErr = errRecovering
-		}
-		r.failing = v.failures >= r.check.Failures
-		r.mu.Unlock()
-		if changed || v.failures == r.check.Failures {
-			r.wake.Set()
-		}
+	deferred := r.defersTakeover
+	r.defersTakeover = deferred && !v.healthy && v.failures == 0
+	r.updateState(err) // first, so that the instance does not register with its previous state
+
+	r.mu.Lock()
+	switch {
+	case v.healthy, r.check.Mark && !r.defersTakeover:
+		r.checkErr = nil
+	case err != nil:
+		r.checkErr = err
+	default:
+		r.checkErr = errRecovering
 	}
+	r.failure = nil
+	if v.failures >= r.check.Failures {
+		r.failure = err
+	}
+	r.mu.Unlock()
+
+	if changed || deferred || v.failures == r.check.Failures {
+		r.wake.Set()
+	}
+}
+
+// updateState sets the instance's state from the verdict, which includes the result err.
+func (r *Registration) updateState(err error) {
+	v := &r.verdict
 	state := Passing
 	switch {
 	case !v.healthy && !r.check.Mark:

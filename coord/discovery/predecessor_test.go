@@ -3,6 +3,8 @@ package discovery_test
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -141,30 +143,111 @@ func TestRemovalOfPredecessorIsRetried(t *testing.T) {
 	})
 }
 
-func TestMarkingRegistrationInheritsHealthOfPredecessor(t *testing.T) {
+func TestMarkingRegistrationDefersTakeoverWhileItCountsSuccesses(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		old, m := c.member(), c.member()
 		defer old.Leave()
 		defer m.Leave()
-		var up atomic.Bool
-		up.Store(true)
-		check := switchedCheck(&up)
-		check.Mark, check.Passes = true, 2
 		for id, tc := range map[string]struct {
-			before discovery.Instance
-			want   discovery.State
+			before           discovery.State
+			firstUp, laterUp bool
+			first, later     string
 		}{
-			"ready":     {discovery.Instance{Addr: "a:1"}, discovery.Passing},
-			"critical":  {discovery.Instance{Addr: "a:1", State: discovery.Critical}, discovery.Starting},
-			"elsewhere": {discovery.Instance{Addr: "b:1"}, discovery.Starting},
+			"ready":       {discovery.Passing, true, true, "old:1 passing", "new:1 passing"},
+			"critical":    {discovery.Critical, true, true, "new:1 starting", "new:1 passing"},
+			"failing":     {discovery.Passing, false, false, "new:1 starting", "new:1 starting"},
+			"passed-once": {discovery.Passing, true, false, "old:1 passing", "new:1 starting"},
 		} {
-			tc.before.ID = id
-			old.register(t, tc.before).Abandon()
-			r := m.register(t, discovery.Instance{ID: id, Addr: "a:1", Check: check})
-			if i, err := discovery.Get(t.Context(), m, service, id); err != nil || i.State != tc.want {
-				t.Errorf("%s: Get = %+v, %v, want the state %v", id, i, err, tc.want)
+			expect := func(want string) {
+				i, err := discovery.Get(t.Context(), m, service, id)
+				requireNoError(t, err)
+				if got := i.Addr + " " + i.State.String(); got != want {
+					t.Errorf("%s: instance = %s, want %s", id, got, want)
+				}
 			}
+			old.register(t, discovery.Instance{ID: id, Addr: "old:1", State: tc.before}).Abandon()
+			var up atomic.Bool
+			up.Store(tc.firstUp)
+			check := switchedCheck(&up)
+			check.Mark, check.Passes, check.Failures = true, 2, 6
+			r := m.register(t, discovery.Instance{ID: id, Addr: "new:1", Check: check})
+			expect(tc.first)
+			up.Store(tc.laterUp)
+			advance(500 * time.Millisecond) // after the second probe
+			expect(tc.later)
 			unregister(t, r)
+		}
+	})
+}
+
+func TestFailingRegistrationRemovesOnlyItsLostPredecessor(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b c")
+		f.expect("a b c")
+		f.crash("a b c")
+		f.expect("a! b! c!")
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var observers sync.WaitGroup
+		defer observers.Wait()
+		defer cancel()
+		for name, w := range f.watchers {
+			observers.Go(func() {
+				for change := range w.Changes(ctx) {
+					if got := describeReady(change.Set); !strings.Contains(got, "b! c!") {
+						t.Errorf("ready instances at the %s = %q, want b and c without a gap", name, got)
+					}
+				}
+			})
+		}
+		for id, addr := range map[string]string{"a": "a.example:80", "b": "elsewhere:80"} {
+			r, err := discovery.Register(t.Context(), f.agent, f.dir,
+				discovery.Instance{ID: id, Addr: addr, Check: switchedCheck(new(atomic.Bool))})
+			requireNoError(t, err)
+			defer unregister(t, r)
+		}
+		f.expect("b! c!")
+	})
+}
+
+func TestInstanceThatDiesDuringPartitionIsNoLastResort(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		var up atomic.Bool
+		r, err := discovery.Register(t.Context(), f.agent, f.dir,
+			discovery.Instance{ID: "a", Addr: "a.example:80", Check: switchedCheck(&up)})
+		requireNoError(t, err)
+		defer unregister(t, r)
+		<-time.After(time.Second)
+		up.Store(true)
+		<-time.After(2 * time.Second)
+		f.expect("a")
+
+		f.Partition([]int{lossRelay, lossAgent})
+		<-time.After(30 * time.Second)
+		up.Store(false)
+		<-time.After(5 * time.Second)
+		f.Heal()
+		<-time.After(20 * time.Second)
+		f.expect("")
+	})
+}
+
+func TestRegistrationDeletesLeftoverRemovalMarker(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member()
+		defer m.Leave()
+		w := c.watch(t)
+		defer w.Close()
+		defer unregister(t, m.register(t, discovery.Instance{Addr: "other:1"}))
+		for _, id := range []string{"failing:1", "no:port"} {
+			c.create(0, id, `{"id":"`+id+`","addr":"","state":"draining","why":"removed by an operator"}`, tiers.Persistent)
+		}
+		failing := discovery.Instance{Addr: "failing:1", Check: switchedCheck(new(atomic.Bool))}
+		defer unregister(t, m.register(t, failing))
+		defer unregister(t, m.register(t, discovery.Instance{ID: "no:port", Addr: "a:1"}))
+		advance(time.Second)
+		if got := w.Set(); got.Get("failing:1") != nil || describeReady(got) != "no:port other:1" {
+			t.Errorf("ready = %q, failing:1 = %v, want both markers deleted", describeReady(got), got.Get("failing:1"))
 		}
 	})
 }

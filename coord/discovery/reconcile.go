@@ -30,6 +30,9 @@ const (
 	// replacedRecheck is how often a replaced instance checks whether its ID is free. Its watch
 	// reports no deletion of a znode that it may not read.
 	replacedRecheck = time.Minute
+	// replacedWarningDelay is how long an instance must stay replaced before it logs a warning. An
+	// application that replaces its own registration closes the previous one sooner.
+	replacedWarningDelay = time.Second
 )
 
 // wanted is the desired state of a registration's znode.
@@ -155,8 +158,13 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 				return nil
 			}
 		case err == nil && owner == 0:
-			return &tiers.OpError{Op: "register", Path: r.path,
-				Err: fmt.Errorf("%w and is not ephemeral: delete it", tiers.ErrNodeExists)}
+			switch err = deleteRemovalMarker(ctx, r.tier, r.path); {
+			case errors.Is(err, tiers.ErrNoNode):
+				err = nil
+			case errors.Is(err, errRegistered), errors.Is(err, tiers.ErrNoAuth):
+				return &tiers.OpError{Op: "register", Path: r.path,
+					Err: fmt.Errorf("%w and is not ephemeral: delete it", tiers.ErrNodeExists)}
+			}
 		case err == nil && r.entered && !r.sessions[owner]:
 			r.seen, r.there = view.Stat, true
 			return fmt.Errorf("%s: %w", r.path, ErrReplaced)

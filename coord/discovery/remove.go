@@ -74,15 +74,13 @@ func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) err
 
 // removeInstance briefly registers a dead instance as draining and then deletes it. Members and
 // watchers then treat its removal as intentional and stop using it.
+//
+// This removal marker is persistent, because an ephemeral znode would count as a survivor, and end
+// the last resort of the other lost instances. An interrupted call can therefore leave it behind.
+// The next removal or registration of the ID deletes it.
 func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool) error {
 	path := dir + "/" + id
-	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
-	switch {
-	case err == nil && v.Stat.EphemeralOwner == 0 && isRemovalMarker(id, v.Data):
-		return deleteZnode(ctx, t, path) // left by an interrupted call
-	case err == nil:
-		return errRegistered
-	case !errors.Is(err, tiers.ErrNoNode) || !dead:
+	if err := deleteRemovalMarker(ctx, t, path); !errors.Is(err, tiers.ErrNoNode) || !dead {
 		return err
 	}
 	if err := servicedir.Create(ctx, t, dir); err != nil {
@@ -102,7 +100,7 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 		return err
 	}
 	_ = retry.Sleep(ctx, finalStateDelay)
-	return deleteZnode(ctx, t, path)
+	return deleteRemovalMarker(ctx, t, path)
 }
 
 const removalReason = "removed by an operator"
@@ -110,9 +108,18 @@ const removalReason = "removed by an operator"
 var errRegistered = fmt.Errorf("%w: the instance is still registered; stop or drain it",
 	tiers.ErrNotEmpty)
 
-func isRemovalMarker(id string, data []byte) bool {
-	i, ok := decode(id, data)
-	return ok && i.State == Draining && i.Why == removalReason
+// deleteRemovalMarker deletes the marker of removeInstance. It returns errRegistered if path is
+// another znode.
+func deleteRemovalMarker(ctx context.Context, t tiers.Tier, path string) error {
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
+	if err != nil {
+		return err
+	}
+	// Unlike decode, parseForms keeps the reason if the ID resembles an unusable address.
+	if v.Stat.EphemeralOwner != 0 || parseForms(v.Data).record.Why != removalReason {
+		return errRegistered
+	}
+	return deleteZnode(ctx, t, path)
 }
 
 func deleteZnode(ctx context.Context, t tiers.Tier, path string) error {
