@@ -43,6 +43,7 @@ var layers = []layer{
 			"coord/internal/revert", "coord/internal/servicedir",
 			"coord/internal/sharding", "coord/internal/stage", "coord/internal/steps",
 			"coord/internal/validation", "coord/internal/versions",
+			"internal/stopdrain", // shared with the binary
 		},
 		uses: []string{"interfaces", "shared", "traffic"},
 	},
@@ -53,7 +54,7 @@ var layers = []layer{
 	},
 	{
 		// Go allows only a package under the root's internal directory to be shared by coord and
-		// agent, so agentconn is the one library there that is not in the shared layer.
+		// agent, so agentconn is there although it is not in the shared layer.
 		name:     "nodes",
 		packages: []string{"coord!", "coord/internal", "agent", "internal/agentconn"},
 		uses:     []string{"interfaces", "shared", "traffic", "tiers", "recipes"},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -12,17 +11,11 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
-	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/stopdrain"
 )
 
-const (
-	// stopTimeout limits how long a stop waits for drains and for the cluster.
-	stopTimeout = 3 * time.Second
-	// drainRecheck is how long a stop waits before it checks again for ready instances elsewhere,
-	// because other processes may be stopping and draining theirs at the same time.
-	drainRecheck = 250 * time.Millisecond
-	stopReason   = "the agent or member on its host is stopping"
-)
+// stopTimeout limits how long a stop waits for drains and for the cluster.
+const stopTimeout = 3 * time.Second
 
 // registrar keeps the instances of the services setting registered.
 //
@@ -119,11 +112,13 @@ func (g *registrar) stop() {
 	defer time.AfterFunc(stopTimeout, g.cancel).Stop()
 	services := make(map[string][]*serviceEntry)
 	for _, x := range g.current() {
-		services[x.Dir] = append(services[x.Dir], x)
+		if x.registered() {
+			services[x.Dir] = append(services[x.Dir], x)
+		}
 	}
 	var drains sync.WaitGroup
 	for dir, local := range services {
-		drains.Go(func() { drainIfReadyElsewhere(g.running, dir, local) })
+		drains.Go(func() { drainService(g.running, dir, local) })
 	}
 	drains.Wait()
 	g.work.Wait()
@@ -132,52 +127,16 @@ func (g *registrar) stop() {
 	}
 }
 
-// drainIfReadyElsewhere marks the local instances of a service as draining, because their host may
-// be shutting down. The process may also be restarting, so it does that only if callers have
-// another instance. discoveryhttp.Handler.Drain applies the same rule to stored registrations.
-func drainIfReadyElsewhere(ctx context.Context, dir string, local []*serviceEntry) {
-	registered := slices.DeleteFunc(slices.Clone(local), func(x *serviceEntry) bool {
-		return !x.registered()
-	})
-	if len(registered) == 0 {
-		return
+// drainService drains the registered entries of one service, unless callers have no other instance.
+func drainService(ctx context.Context, dir string, entries []*serviceEntry) {
+	var node discovery.Reader
+	local := make(map[string]*discovery.Registration)
+	for _, x := range entries {
+		node, local[x.Instance.ID] = x.state()
 	}
-	node, _ := registered[0].state()
 	service, err := discovery.Follow(ctx, node, dir)
-	if err != nil {
-		return
+	if err == nil {
+		defer service.Close()
 	}
-	defer service.Close()
-	readyElsewhere := func() bool {
-		for i := range service.Set().All() {
-			isLocal := func(x *serviceEntry) bool { return x.Instance.ID == i.ID }
-			if i.State.TakesCalls() && !slices.ContainsFunc(local, isLocal) {
-				return true
-			}
-		}
-		return false
-	}
-	update := func(change func(*discovery.Instance)) {
-		for _, x := range registered {
-			_, reg := x.state()
-			_ = reg.Update(ctx, change) // after a failure, the session still expires
-		}
-	}
-
-	if !readyElsewhere() {
-		return
-	}
-	update(func(i *discovery.Instance) {
-		if i.State.TakesCalls() {
-			i.State, i.Since, i.By, i.Why = discovery.Draining, time.Now(), "", stopReason
-		}
-	})
-	if retry.Sleep(ctx, drainRecheck) != nil || readyElsewhere() {
-		return
-	}
-	update(func(i *discovery.Instance) {
-		if i.Why == stopReason {
-			i.State, i.Since, i.Why = discovery.Passing, time.Now(), ""
-		}
-	})
+	stopdrain.Mark(ctx, local, service)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery"
@@ -30,8 +31,11 @@ type host struct {
 	t    *testing.T
 	node discoveryhttp.Node
 	path string
+	log  *slog.Logger // writes to logs
 	logs bytes.Buffer // may be read after shutDown
 	down *sync.Map    // has the addresses whose checks fail
+
+	syncFlag bool // the next start behaves as with --sync
 }
 
 // fixture observes the service web at a member.
@@ -57,8 +61,9 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 
 // startHost adds an agent whose file lists the entries, and waits for their registration.
 func (f *fixture) startHost(entries ...string) *host {
-	h := &host{t: f.t, node: f.Agent(f.AddAgent()), down: &f.down,
-		path: filepath.Join(f.t.TempDir(), "agent.yaml")}
+	h := &host{t: f.t, down: &f.down, path: filepath.Join(f.t.TempDir(), "agent.yaml")}
+	h.log = slog.New(slog.NewTextHandler(&h.logs, nil))
+	h.node = f.Agent(f.AddAgent(func(cfg *agent.Config) { cfg.Logger = h.log }))
 	h.edit(entries...)
 	h.start()
 	f.t.Cleanup(h.shutDown)
@@ -72,6 +77,7 @@ func (h *host) start() {
 	if err := errors.Join(flags.Set("config", h.path), s.Read(flags)); err != nil {
 		h.t.Fatal(err)
 	}
+	s.SyncFromFlag = h.syncFlag
 	read := s.ReadAgain
 	s.ReadAgain = func() (settings.Reloadable, error) {
 		next, err := read()
@@ -86,7 +92,7 @@ func (h *host) start() {
 		return next, err
 	}
 	h.reloader = new(reloader)
-	if err := h.open(&s.Common, slog.New(slog.NewTextHandler(&h.logs, nil))); err != nil {
+	if err := h.open(&s.Common, h.log); err != nil {
 		h.t.Fatal(err)
 	}
 	h.Start(h.node)
@@ -180,6 +186,7 @@ func TestChangedEntryIsReplacedWithoutGap(t *testing.T) {
 			{"b:1", "check-passes: 5, check-mark: true"},
 			{"c:1", "check-passes: 5, id: one"},
 			{"d:1", "check-passes: 5, id: one"},
+			{"e:1", "check-passes: 5, id: one, check-mark: true"},
 		} {
 			h.edit(unchanged, web(step.addr, step.keys+", zone: "+step.addr[:1]))
 			time.Sleep(10 * time.Second)
@@ -188,6 +195,65 @@ func TestChangedEntryIsReplacedWithoutGap(t *testing.T) {
 		}
 		if after := f.stat("/services/db/db:1"); after != before {
 			t.Errorf("stat of the unchanged entry = %+v, want %+v", after, before)
+		}
+	})
+}
+
+func TestChangedEntryLogsNoWarning(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		h.edit(web("a:1", "zone: a"), web("b:1", "check-passes: 10"))
+		time.Sleep(20 * time.Second)
+		h.shutDown()
+		if logs := h.logs.String(); strings.Contains(logs, "another process") {
+			t.Errorf("log:\n%swant no warning about a duplicate ID", logs)
+		}
+	})
+}
+
+func TestFileThatIsRewrittenConstantlyApplies(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		for range 10 {
+			h.edit(web("b:1", ""))
+			time.Sleep(700 * time.Millisecond)
+		}
+		f.expectReady("b:1")
+	})
+}
+
+func TestIncompleteFileAtStopRemovesNoEntry(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		h.write("services:\n")
+		h.Stop()
+		time.Sleep(500 * time.Millisecond)
+		h.edit(web("a:1", ""))
+		h.Wait()
+		f.expectReady("a:1")
+	})
+}
+
+func TestMissingFileIsReportedOnlyIfSettingsDependOnIt(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		for _, tc := range []struct{ syncFlag, entries, want bool }{
+			{true, false, false}, {true, true, true}, {false, false, true},
+		} {
+			h := f.startHost()
+			h.shutDown()
+			h.syncFlag = tc.syncFlag
+			h.start()
+			if tc.entries {
+				h.edit(web("a:1", ""))
+			}
+			time.Sleep(5 * time.Second)
+			if err := os.Remove(h.path); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(5 * time.Second)
+			if err := h.reloadErr(); (err != nil) != tc.want {
+				t.Errorf("%+v: reloadErr() = %v", tc, err)
+			}
 		}
 	})
 }

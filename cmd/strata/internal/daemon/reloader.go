@@ -14,18 +14,12 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
-const (
-	// configPollInterval is how often the --config file is checked for changes.
-	configPollInterval = time.Second
-	// settleTime is how long a changed file must stay unchanged before it is applied. The first part
-	// of a file that is being saved can be valid, and would remove the other entries.
-	settleTime = time.Second
-	// maxSettleAttempts limits the reads of a file that keeps changing.
-	maxSettleAttempts = 5
-)
+// configPollInterval is how often the --config file is checked for changes.
+const configPollInterval = time.Second
 
 // reloader implements server.FileSync. It runs the settings sync and services, and reloads them
 // when the --config file changes.
@@ -34,6 +28,7 @@ type reloader struct {
 	desired  *reload.Value[settings.Reloadable]
 	files    fileSync
 	services registrar
+	polled   settings.Services  // the result of the last poll; owned by the goroutine of Start
 	stop     context.CancelFunc // nil before Start
 	work     sync.WaitGroup
 }
@@ -46,14 +41,7 @@ func (r *reloader) open(s *settings.Common, log *slog.Logger) (err error) {
 		files = []string{r.file}
 	}
 	r.desired, err = reload.New(files, func() (next settings.Reloadable, err error) {
-		switch {
-		case r.file == "":
-			next = s.Reloadable
-		case r.desired == nil: // the first load must not delay the start
-			next, err = s.ReadAgain()
-		default:
-			next, err = r.readSettled(s.ReadAgain)
-		}
+		next, err = r.read(s)
 		for i := range next.Sync {
 			if login := next.Sync[i].Login; err == nil && login != "" {
 				_, _, err = cli.ReadLogin(login)
@@ -64,29 +52,37 @@ func (r *reloader) open(s *settings.Common, log *slog.Logger) (err error) {
 	if err != nil {
 		return fmt.Errorf("load the settings sync and services: %w", err)
 	}
-	r.files.reconcileSyncers(r.desired.Get().Sync, func(*fileSetSyncer) {})
+	first := r.desired.Get()
+	r.polled = first.Services
+	r.files.reconcileSyncers(first.Sync, func(*fileSetSyncer) {})
 	return nil
 }
 
-// readSettled returns the result of read for a version of the file that has lasted for settleTime.
-func (r *reloader) readSettled(read func() (settings.Reloadable, error)) (settings.Reloadable, error) {
-	for range maxSettleAttempts {
-		before, err := os.Stat(r.file)
-		if err != nil {
-			return settings.Reloadable{}, err
-		}
-		next, readErr := read()
-		time.Sleep(settleTime - max(time.Since(before.ModTime()), 0))
-		after, err := os.Stat(r.file)
-		switch {
-		case err != nil || !after.ModTime().Equal(before.ModTime()) || after.Size() != before.Size():
-		case after.Size() == 0 && r.services.hasEntries(): // "COMMAND > FILE" is slow, or has failed
-			return next, errors.New(`the file is empty: to remove all services, write "services: []"`)
-		default:
-			return next, readErr
-		}
+// read returns the settings that the file has now.
+func (r *reloader) read(s *settings.Common) (settings.Reloadable, error) {
+	if r.file == "" {
+		return s.Reloadable, nil
 	}
-	return settings.Reloadable{}, errors.New("the file is still being written")
+	info, err := os.Stat(r.file)
+	switch inUse := r.services.hasEntries(); {
+	case errors.Is(err, os.ErrNotExist) && s.SyncFromFlag && !inUse: // nothing depends on the file
+		return settings.Reloadable{Sync: s.Sync}, nil
+	case err == nil && info.Size() == 0 && inUse: // "COMMAND > FILE" is slow, or has failed
+		return settings.Reloadable{}, errors.New(`the file is empty: to remove all services, write "services: []"`)
+	}
+	return s.ReadAgain()
+}
+
+// applyServices applies the services setting if the previous poll found the same, and reports
+// whether it did. The first part of a file that is being saved can be valid, and would remove the
+// other entries.
+func (r *reloader) applyServices(next settings.Services) bool {
+	settled := r.desired.Err() == nil && next.Equal(r.polled)
+	r.polled = next
+	if settled {
+		r.services.reconcile(next)
+	}
+	return settled
 }
 
 // reloadErr returns an error while the changed --config file cannot be loaded. It omits the cause,
@@ -103,6 +99,7 @@ func (r *reloader) Start(node discovery.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	r.stop = stop
 	r.services.start(node.(discoveryhttp.Node)) // the server passes its member or agent
+	r.services.reconcile(r.polled)
 	start := func(x *fileSetSyncer) { x.start(ctx, node) }
 	for _, x := range r.files.currentSyncers() {
 		start(x)
@@ -110,20 +107,15 @@ func (r *reloader) Start(node discovery.Reader) {
 	r.work.Go(func() {
 		defer r.files.reconcileSyncers(nil, start)
 		defer r.stopServices()
-		ticker := time.NewTicker(configPollInterval)
-		defer ticker.Stop()
-		for ctx.Err() == nil {
+		if r.file == "" && !r.services.hasEntries() {
+			<-ctx.Done()
+		}
+		// A ticker could call Get slightly too early, and it would then not check the file.
+		for retry.Sleep(ctx, configPollInterval) == nil {
 			next := r.desired.Get()
 			r.services.logChanges()
-			r.services.reconcile(next.Services)
+			r.applyServices(next.Services)
 			r.files.reconcileSyncers(next.Sync, start)
-			if r.file == "" && len(next.Services) == 0 {
-				ticker.Stop()
-			}
-			select {
-			case <-ticker.C:
-			case <-ctx.Done():
-			}
 		}
 	})
 }
@@ -131,11 +123,15 @@ func (r *reloader) Start(node discovery.Reader) {
 // stopServices applies the latest file, and stops the registrar. An entry that was removed just
 // before the stop would otherwise remain as a last resort.
 func (r *reloader) stopServices() {
-	if r.services.hasEntries() {
-		_ = r.desired.Reload() // an invalid file changes nothing
-		r.services.reconcile(r.desired.Get().Services)
+	defer r.services.stop()
+	if !r.services.hasEntries() {
+		return
 	}
-	r.services.stop()
+	poll := func() bool { return r.desired.Reload() != nil || r.applyServices(r.desired.Get().Services) }
+	if !poll() {
+		time.Sleep(configPollInterval)
+		poll()
+	}
 }
 
 // Stop implements server.FileSync.

@@ -36,12 +36,10 @@ type serviceEntry struct {
 	ended         atomic.Bool        // set by abandon
 	loggedFailure bool               // owned by registrar.logChanges
 
-	mu       sync.Mutex
-	node     discovery.Reader        // has the entry's login; set with reg; guarded by mu
-	reg      *discovery.Registration // nil until register has succeeded; guarded by mu
-	refusal  error                   // why register has failed, or nil; guarded by mu
-	failures int                     // consecutive failed probes; guarded by mu
-	probeErr error                   // the last error, if failures has reached the limit; guarded by mu
+	mu      sync.Mutex
+	node    discovery.Reader        // has the entry's login; set with reg; guarded by mu
+	reg     *discovery.Registration // nil until register has succeeded; guarded by mu
+	refusal error                   // why register has failed, or nil; guarded by mu
 }
 
 // entryNode is a discovery.Node with an entry's login and session.
@@ -65,14 +63,6 @@ func startEntry(
 
 // register retries until it has a registration, or ctx is done.
 func (x *serviceEntry) register(ctx context.Context) {
-	// Observe the probes, because a registration with check-mark does not report their errors.
-	instance := x.Instance
-	if ask := instance.Check.Ask; ask != nil {
-		instance.Check.Ask = func(ctx context.Context, addr string) error { return x.record(ask(ctx, addr)) }
-	} else if probe := instance.Check.Probe; probe != nil {
-		instance.Check.Probe = func(ctx context.Context) error { return x.record(probe(ctx)) }
-	}
-
 	var user discovery.Reader
 	for {
 		var reg *discovery.Registration
@@ -82,7 +72,7 @@ func (x *serviceEntry) register(ctx context.Context) {
 		}
 		node := entryNode{user, x.session}
 		if err == nil {
-			reg, err = discovery.Register(ctx, node, x.Dir, instance)
+			reg, err = discovery.Register(ctx, node, x.Dir, x.Instance)
 		}
 		x.mu.Lock()
 		x.node, x.reg, x.refusal = node, reg, err
@@ -93,23 +83,16 @@ func (x *serviceEntry) register(ctx context.Context) {
 	}
 }
 
-// record counts the result of a probe, and returns it.
-func (x *serviceEntry) record(err error) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if err == nil || errors.Is(err, discovery.ErrWarning) {
-		x.failures, x.probeErr = 0, nil
-	} else if x.failures++; x.failures >= x.Instance.Check.Failures {
-		x.probeErr = err
-	}
-	return err
-}
-
 // state returns the entry's node and its registration, which is nil if there is none yet.
 func (x *serviceEntry) state() (discovery.Reader, *discovery.Registration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.node, x.reg
+}
+
+func (x *serviceEntry) replaced() bool {
+	_, reg := x.state()
+	return reg != nil && errors.Is(reg.Err(), discovery.ErrReplaced)
 }
 
 func (x *serviceEntry) registered() bool {
@@ -121,7 +104,10 @@ func (x *serviceEntry) registered() bool {
 func (x *serviceEntry) failure() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return cmp.Or(x.refusal, x.probeErr)
+	if x.reg == nil {
+		return x.refusal
+	}
+	return x.reg.CheckErr()
 }
 
 // problem returns the reason why the instance is not registered or fails its check, or nil.
@@ -147,11 +133,12 @@ func (x *serviceEntry) isStarting(ctx context.Context) bool {
 	return err != nil || i.State == discovery.Starting
 }
 
-// retire drains the instance, once the new entries of its service are ready or have failed.
+// retire drains the instance, once the new entries of its service are ready or have failed. It
+// does not wait after a takeover, because the registration would warn about a duplicate ID.
 func (x *serviceEntry) retire(ctx context.Context, successors []*serviceEntry) {
 	defer x.abandon()
 	undecided := func(s *serviceEntry) bool { return s.isStarting(ctx) }
-	for start := time.Now(); slices.ContainsFunc(successors, undecided); {
+	for start := time.Now(); !x.replaced() && slices.ContainsFunc(successors, undecided); {
 		if time.Since(start) >= successorTimeout || retry.Sleep(ctx, successorPoll) != nil {
 			break
 		}

@@ -32,6 +32,8 @@ type Common struct {
 	// zero if there is no such file, or if it is a pipe.
 	ReloadFile string
 	ReadAgain  func() (Reloadable, error)
+	// SyncFromFlag is set if --sync overrides the sync setting of ReloadFile.
+	SyncFromFlag bool
 
 	Notes []string // warnings about the --config file
 	file  yamlFile // zero unless the --config file is YAML

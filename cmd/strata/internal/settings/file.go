@@ -2,6 +2,7 @@ package settings
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -75,7 +76,11 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 		if err != nil && e.Err != nil { // report the cause
 			err = fmt.Errorf("%s: %w", e.Key.GetToken().Value, e.Err)
 		}
-		errs.AddIf(err != nil, "%s:%d: %w", path, e.Line, err)
+		place := fmt.Sprintf("%s:%d", path, e.Line)
+		if e.Key.GetToken().Value == "services" && errors.As(err, new(confparse.Errors)) {
+			place = path // the error of each entry has its own line
+		}
+		errs.AddIf(err != nil, "%s: %w", place, err)
 	}
 	return errs.Err()
 }
@@ -94,13 +99,14 @@ func (s *Common) followFile(path string, flags *pflag.FlagSet, newSettings func(
 		return
 	}
 	s.ReloadFile = path
+	s.SyncFromFlag = flags.Changed("sync")
 	s.ReadAgain = func() (Reloadable, error) {
 		again, againFlags := newSettings(), pflag.NewFlagSet("", pflag.ContinueOnError)
 		again.Register(againFlags)
 		// As in the first read, skip the values that the command line overrides. They may be invalid.
 		againFlags.VisitAll(func(f *pflag.Flag) { f.Changed = flags.Changed(f.Name) })
 		next, err := again.reloaded(again.readFile(path, againFlags))
-		if flags.Changed("sync") {
+		if s.SyncFromFlag {
 			next.Sync = s.Sync
 		}
 		return next, err

@@ -114,8 +114,7 @@ func (r *InstanceFlags) Register(f *pflag.FlagSet) {
 func (r *InstanceFlags) Read(address string, flags *pflag.FlagSet) (discovery.Instance, error) {
 	i := r.instance
 	if err := discovery.CheckAddr(address); err != nil {
-		return i, fmt.Errorf("%w: want HOST:PORT for callers to connect to, such as 10.0.0.5:9090",
-			err)
+		return i, fmt.Errorf("%w: specify the address that callers connect to, such as 10.0.0.5:9090", err)
 	}
 	i.Addr, i.ID = address, cmp.Or(i.ID, address)
 	if strings.Contains(i.ID, "/") || !tiers.ValidPath("/"+i.ID) {

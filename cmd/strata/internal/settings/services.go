@@ -37,6 +37,9 @@ func (s *Service) Equal(o *Service) bool { return reflect.DeepEqual(s.source, o.
 // Services is the value of the services key. Its flag is hidden, and exists only to define the key.
 type Services []Service
 
+// Equal reports whether s and o were parsed from identical lists.
+func (s *Services) Equal(o Services) bool { return reflect.DeepEqual(s.yaml(), o.yaml()) }
+
 // String implements pflag.Value.
 func (s *Services) String() string { return "" }
 

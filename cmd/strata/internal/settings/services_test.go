@@ -94,6 +94,14 @@ func TestInvalidServicesAreRefusedWithTheirLine(t *testing.T) {
 	}
 }
 
+func TestInvalidAddressIsReportedWithoutRepetition(t *testing.T) {
+	_, _, err := readServices("services:\n  - {name: web, address: a}")
+	got := fmt.Sprint(err)
+	if !strings.HasPrefix(got, "file: services: line 2: ") || strings.Count(got, "HOST:PORT") != 1 {
+		t.Errorf("error = %v, want one line number and one HOST:PORT", err)
+	}
+}
+
 func TestPrintedServicesAreReadBackUnchanged(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("web.login", []byte("web:secret\n"), 0o600); err != nil {
