@@ -62,10 +62,10 @@ type Transport struct {
 	// Port names the HTTP port in Instance.Ports. Instances without it are skipped. If empty,
 	// Instance.Addr is used.
 	Port string
-	// Base sends the requests to the chosen instances. If it is nil, the Watcher's first request
-	// copies http.DefaultTransport, and the copy keeps up to 10,000 idle connections, 256 per
-	// instance. If the application has changed that transport's type or MaxIdleConns, it is used
-	// as it is.
+	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
+	// A service that opens more than 100 connections within 90 seconds then gets a copy of it that
+	// keeps more idle connections, while half of the process's file descriptors are free. It gets
+	// none if the application has changed that transport's type or MaxIdleConns.
 	//
 	// Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper

@@ -118,6 +118,10 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 		return send(c.base, sent)
 	}()
 
+	if a.Pools != nil && progress.dialed.Load() {
+		a.Pools.countConnection()
+	}
+
 	cause := context.Cause(ctx)
 	c.unverifiable = errors.Is(err, errCannotVerify)
 	_, direct := Base(c.base).(*http.Transport)

@@ -12,14 +12,22 @@ import (
 	"net/url"
 	"reflect"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/sys/descriptors"
 )
 
 // Pools holds the connections to a service's instances that the base transport cannot hold. The
 // zero value is ready to use, and its methods may be called concurrently.
 //
 // http.DefaultTransport keeps 100 idle connections, and two per host. Requests rotate over the
-// instances, so with more than 100, each connection would be evicted before its next use. If there
-// is no base transport, Pools therefore provides a copy of the default one with higher limits.
+// instances, so with more than 100 in all services, each connection is evicted before its next use.
+// Without a base transport, a service therefore uses the default one only until it has opened more
+// than 100 connections within churnPeriod. It then gets a copy with higher limits.
+//
+// All copies in the process share its descriptors. A service that opens connections while half of
+// them are in use closes the idle connections of its copies, and returns to the default transport.
 //
 // net/http verifies the host in the URL, which a transport has replaced with an instance's address.
 // IP addresses are reused, so a certificate for one does not identify the service. net/http can
@@ -31,8 +39,13 @@ import (
 // destination. The innermost of the nested transports, whose base is not [Nestable], makes the
 // copy. If it cannot, it fails the request.
 type Pools struct {
-	mu     sync.Mutex
-	copies map[poolKey]*http.Transport // guarded by mu
+	enlarged atomic.Bool // a nil base stands for the copy of http.DefaultTransport
+
+	mu          sync.Mutex // guards the following fields
+	copies      map[poolKey]*http.Transport
+	opened      int // all connections so far
+	recent      int // the connections since periodStart
+	periodStart time.Time
 }
 
 type poolKey struct {
@@ -49,6 +62,14 @@ const (
 	standardMaxIdle = 100
 	maxIdle         = 10_000
 	maxIdlePerHost  = 256
+)
+
+const (
+	// churnPeriod is how long http.DefaultTransport keeps an idle connection.
+	churnPeriod = 90 * time.Second
+	// checkEvery is the number of new connections between checks of the descriptors. A service that
+	// needs fewer keeps them even while descriptors are scarce.
+	checkEvery = 16
 )
 
 // Nestable marks, by being embedded, a transport that sends all requests through this package.
@@ -93,12 +114,38 @@ func isIP(host string) bool {
 	return err == nil
 }
 
+// countConnection records that a request has opened a connection, and chooses the transport that
+// later requests use in place of a nil base.
+func (p *Pools) countConnection() {
+	p.mu.Lock()
+	if now := time.Now(); now.Sub(p.periodStart) > churnPeriod {
+		p.periodStart, p.recent = now, 0
+	}
+	p.opened++
+	p.recent++
+	scarce := p.opened%checkEvery == 0 && descriptors.Scarce()
+	if scarce {
+		p.recent = 0
+		p.enlarged.Store(false)
+	} else if p.recent > standardMaxIdle {
+		p.enlarged.Store(true)
+	}
+	p.mu.Unlock()
+
+	if scarce {
+		p.CloseIdleConnections()
+	}
+}
+
 // defaultTransport returns the transport that replaces a nil base. That is http.DefaultTransport
-// itself if p is nil, if the application has set its own limit, or if a copy would behave
-// differently. For example, a copy lacks the schemes that RegisterProtocol has added.
+// itself unless p is enlarged. It also is if the application has set its own limit, or if a copy
+// would behave differently. For example, a copy lacks the schemes that RegisterProtocol has added.
 func (p *Pools) defaultTransport(scheme string) http.RoundTripper {
+	if p == nil || !p.enlarged.Load() {
+		return http.DefaultTransport
+	}
 	base, ok := http.DefaultTransport.(*http.Transport)
-	if p != nil && ok && base.MaxIdleConns == standardMaxIdle && (scheme == "http" || scheme == "https") {
+	if ok && base.MaxIdleConns == standardMaxIdle && (scheme == "http" || scheme == "https") {
 		if t, err := p.transportFor(base, ""); err == nil {
 			return t
 		}

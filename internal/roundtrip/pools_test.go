@@ -58,11 +58,15 @@ func withInstances(t *testing.T, test func(*testing.T, *instances)) {
 }
 
 func (x *instances) send(base http.RoundTripper, target string, instance int) error {
+	return sendTo(&x.pools, base, target, instance)
+}
+
+func sendTo(pools *roundtrip.Pools, base http.RoundTripper, target string, instance int) error {
 	r, _ := http.NewRequest(http.MethodGet, target, nil)
 	call := roundtrip.NewCall(base, r)
 	defer call.Close()
 	response, err := call.Send(roundtrip.Attempt{
-		Addr: fmt.Sprint("10.0.0.2:", 1+instance), Pools: &x.pools, VerifyName: true,
+		Addr: fmt.Sprint("10.0.0.2:", 1+instance), Pools: pools, VerifyName: true,
 	})
 	if err == nil {
 		response.Body.Close()
@@ -84,12 +88,43 @@ func (x *instances) dialsOfRound(base http.RoundTripper, n int) int {
 func TestDefaultBaseKeepsConnectionsToManyInstancesUntilTheyExpire(t *testing.T) {
 	withInstances(t, func(t *testing.T, x *instances) {
 		x.dialsOfRound(nil, 1000)
+		x.dialsOfRound(nil, 1000) // replaces the connections of http.DefaultTransport
 		if got := x.dialsOfRound(nil, 1000); got != 0 {
-			t.Errorf("new connections in the second round = %d, want 0", got)
+			t.Errorf("new connections in the third round = %d, want 0", got)
 		}
 		time.Sleep(x.standard.IdleConnTimeout + time.Second)
 		if got := x.open.Load(); got != 0 {
 			t.Errorf("open connections after IdleConnTimeout = %d, want 0", got)
+		}
+	})
+}
+
+func TestSmallServiceUsesDefaultTransport(t *testing.T) {
+	withInstances(t, func(t *testing.T, x *instances) {
+		for range 3 { // the connections expire, so that the total exceeds 100
+			time.Sleep(2 * x.standard.IdleConnTimeout)
+			x.dialsOfRound(nil, 100)
+			if got := x.dialsOfRound(x.standard, 100); got != 0 {
+				t.Errorf("new connections through http.DefaultTransport = %d, want 0", got)
+			}
+		}
+	})
+}
+
+func TestSmallServicesThatExceedDefaultTransportTogetherKeepConnections(t *testing.T) {
+	withInstances(t, func(t *testing.T, x *instances) {
+		services := make([]roundtrip.Pools, 10)
+		for range 5 {
+			x.dials.Store(0)
+			for i := range 500 {
+				if err := sendTo(&services[i%10], nil, "http://api/", i); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+		}
+		if got := x.dials.Load(); got != 0 {
+			t.Errorf("new connections in the fifth round = %d, want 0", got)
 		}
 	})
 }
@@ -119,6 +154,7 @@ func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 
 func TestDefaultBaseKeepsRegisteredProtocols(t *testing.T) {
 	withInstances(t, func(t *testing.T, x *instances) {
+		x.dialsOfRound(nil, 101)
 		x.standard.RegisterProtocol("own", transportFunc(func(*http.Request) (*http.Response, error) {
 			return &http.Response{Body: http.NoBody}, nil
 		}))

@@ -18,6 +18,7 @@ import (
 type connectionTrace struct {
 	connecting   atomic.Bool // the attempt is waiting for a connection
 	connected    atomic.Bool // it has had one
+	dialed       atomic.Bool // a connection was opened for it
 	wrote        atomic.Bool // it has written the request's header, at least to a buffer
 	unconfirmed  atomic.Bool // the connection is new, and the server may still reject its handshake
 	responded    atomic.Bool // the response has begun
@@ -29,6 +30,7 @@ func (t *connectionTrace) attach(ctx context.Context) context.Context {
 		GetConn: func(string) { t.connecting.Store(true) },
 		GotConn: func(info httptrace.GotConnInfo) {
 			t.unconfirmed.Store(!info.Reused && usesTLS13(info.Conn))
+			t.dialed.Store(!info.Reused)
 			t.connected.Store(true)
 			t.connecting.Store(false)
 		},
