@@ -75,6 +75,8 @@ type Query struct {
 	// Waits declares that the caller retries after a *[LimitedError]; see [Txn.Waits]. An agent's
 	// connection to its member sets it.
 	Waits bool
+	// Splittable is like [Txn.Splittable], for the parts of a WantParts query.
+	Splittable bool
 	// AtLeast delays the read until this zxid has been applied locally, or until the context is
 	// done.
 	AtLeast Zxid

@@ -138,6 +138,10 @@ type Txn struct {
 	// earlier transactions from the rate limit queue. [Do] sets it after retrying for
 	// [MaxThrottleDelay], and so do servers that enforce rate limits on their own clients.
 	Waited bool
+	// Splittable declares that the transaction only saves requests: if it fails with
+	// ErrBadArguments, the caller sends its operations separately. A member returns that error if a
+	// rate limit applies to any of them, so that the limit counts each operation.
+	Splittable bool
 	// Exclusive declares that the caller relies on the result of the transaction's only operation,
 	// a create, as an election does. On an eventual route, the result then waits for at most a
 	// second, until the member has exchanged records with the other live members. While they reach

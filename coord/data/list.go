@@ -104,7 +104,7 @@ func (l *lister) yieldValues(ctx context.Context, names []string) error {
 	for i, name := range names {
 		parts[i] = tiers.Part{Path: join(l.dir, name), Want: tiers.WantData}
 	}
-	for i, result := range batch.Read(ctx, l.tree.Tier(), tiers.Query{Parts: parts}) {
+	for i, result := range batch.Follow(ctx, l.tree.Tier(), tiers.Query{Parts: parts}) {
 		if err := l.yieldValue(ctx, parts[i].Path, &result); err != nil {
 			return err
 		}

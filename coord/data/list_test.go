@@ -83,14 +83,15 @@ type responseMeter struct {
 
 func (m *responseMeter) ReadsParts() bool { return tiers.ReadsParts(m.Tier) }
 
-func (m *responseMeter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	v, err := m.Tier.Read(ctx, q)
+func (m *responseMeter) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	r, err := m.Tier.Follow(ctx, q, after).Wait(ctx)
+	v := &r.View
 	size := len(v.Data)
 	for _, part := range v.Parts {
 		size += len(part.View.Data)
 	}
 	m.largest, m.parts = max(m.largest, size), m.parts+len(v.Parts)
-	return v, err
+	return tiers.Completed(r, err)
 }
 
 func TestListReadsFewValuesBeyondFirstPage(t *testing.T) {

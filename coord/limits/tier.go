@@ -52,6 +52,9 @@ func (p *limitedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, erro
 	if !q.Waits || !p.gate.Any() || q.Want == tiers.WantNothing && !q.Fresh {
 		return p.Tier.Read(ctx, q)
 	}
+	if q.Splittable && p.limitsParts(&q) {
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: errSplit}
+	}
 	if q.Want == tiers.WantParts {
 		return p.readParts(ctx, q)
 	}
@@ -146,6 +149,9 @@ func (p *limitedTier) Follow(
 func (p *limitedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if len(txn.Ops) == 0 || !p.queues.any.Load() && (txn.Waited || !p.gate.Any()) {
 		return p.Tier.Submit(ctx, txn)
+	}
+	if txn.Splittable && !txn.Waited && p.limitsOps(&txn) {
+		return tiers.Completed(failed(&txn, errSplit))
 	}
 	return p.queues.submit(ctx, txn)
 }

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -17,6 +20,7 @@ import (
 type recorder struct {
 	*memtier.Tier
 
+	mu            sync.Mutex // serializes reads
 	reads, writes int
 	maxResponse   int   // bytes of data
 	batchErr      error // the error of every request with several parts or operations
@@ -24,6 +28,8 @@ type recorder struct {
 }
 
 func (r *recorder) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.reads++
 	if q.Want == tiers.WantParts && r.batchErr != nil {
 		return tiers.View{}, r.batchErr
@@ -177,5 +183,81 @@ func TestWriteReportsEachOperation(t *testing.T) {
 				t.Errorf("Write sent %d requests, want %d", r.writes, c.writes)
 			}
 		})
+	}
+}
+
+// slowLink delays each read by a second.
+type slowLink struct{ *recorder }
+
+func (s slowLink) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	time.Sleep(time.Second)
+	return s.recorder.Read(ctx, q)
+}
+
+func TestReadAllReplacesBatchWithWindowsOfReads(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		r := newRecorder(t, memtier.Options{})
+		r.batchErr = tiers.ErrBadArguments
+		q := tiers.Query{Parts: slices.Repeat([]tiers.Part{{Path: "/", Want: tiers.WantACL}}, 129)}
+		start := time.Now()
+		for i, got := range batch.ReadAll(t.Context(), slowLink{r}, q) {
+			if got.Err != nil {
+				t.Fatalf("result %d = %v, want success", i, got.Err)
+			}
+		}
+		if got := time.Since(start); got != 4*time.Second {
+			t.Errorf("ReadAll took %v, want 4s for one batch and three windows", got)
+		}
+	})
+}
+
+// unavailable refuses transactions, and fails single writes.
+type unavailable struct{ *recorder }
+
+func (u unavailable) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if p := u.recorder.Submit(ctx, txn); len(txn.Ops) > 1 {
+		return p
+	}
+	return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
+}
+
+func TestWriteStopsAfterWindowWithTransientError(t *testing.T) {
+	r := newRecorder(t, memtier.Options{})
+	r.batchErr = tiers.ErrBadArguments
+	ops := slices.Repeat([]tiers.Op{{Kind: tiers.OpDelete, Path: "/a"}}, 600)
+	errs := batch.Write(t.Context(), unavailable{r}, ops)
+	if len(errs) != len(ops) || !errors.Is(errs[len(errs)-1], tiers.ErrUnavailable) {
+		t.Errorf("Write returned %d errors, want ErrUnavailable for all %d operations", len(errs), len(ops))
+	}
+	if r.writes != 1+256 {
+		t.Errorf("Write sent %d requests, want one transaction and one window of 256", r.writes)
+	}
+}
+
+func TestWriteSeparatesZnodesWithChildren(t *testing.T) {
+	r := newRecorder(t, memtier.Options{})
+	noDelete := []tiers.ACL{{Perms: tiers.PermRead | tiers.PermCreate, Who: tiers.Anyone}}
+	r.create(t, "/kept", "", noDelete)
+	for _, path := range []string{"/a", "/a/x", "/b", "/b/x", "/c", "/d", "/kept/a", "/kept/a/x"} {
+		r.create(t, path, "", tiers.OpenACL)
+	}
+	remove := func(paths ...string) []error {
+		var ops []tiers.Op
+		for _, path := range paths {
+			ops = append(ops, tiers.Op{Kind: tiers.OpDelete, Path: path})
+		}
+		return batch.Write(t.Context(), r, ops)
+	}
+
+	want := []error{nil, tiers.ErrNotEmpty, tiers.ErrNotEmpty, nil}
+	if errs := remove("/c", "/a", "/b", "/d"); !slices.EqualFunc(errs, want, errors.Is) {
+		t.Errorf("Write = %v, want %v", errs, want)
+	}
+	if r.writes != 3 {
+		t.Errorf("Write sent %d writes, want two transactions and one attempt", r.writes)
+	}
+	want = []error{tiers.ErrNotEmpty, tiers.ErrNoAuth}
+	if errs := remove("/a", "/kept/a"); !slices.EqualFunc(errs, want, errors.Is) {
+		t.Errorf("Write below a protected parent = %v, want %v", errs, want)
 	}
 }

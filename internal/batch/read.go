@@ -1,7 +1,8 @@
 // Package batch reads and writes many independent znodes in few requests of bounded size.
 //
-// A batch only saves requests. It can fail where single requests succeed, for example under a rate
-// limit that never admits all of its parts together, so single requests determine the errors.
+// A batch only saves requests. A member refuses it if a rate limit applies to its operations, and
+// so does the client of an older member; see tiers.Txn.Splittable. This package then sends single
+// requests, which the limits count and which determine the errors.
 package batch
 
 import (
@@ -9,7 +10,9 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"sync"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,6 +24,9 @@ const (
 	nameBytes      = 256 // the assumed length of a child's name
 )
 
+// readWindow is the number of concurrent single reads with which ReadAll replaces a batch.
+const readWindow = 64
+
 // Read yields the index and the result of each of q.Parts, in order, and reads them as the loop
 // advances. The results are not a snapshot. After a read has [Failed], the remaining parts get its
 // error.
@@ -28,29 +34,62 @@ const (
 // Members do not limit a response with parts, so Read first fetches the Stats to learn the sizes.
 // A Stat does not give the size of an ACL, so the caller must limit the number of such parts.
 func Read(ctx context.Context, t tiers.Tier, q tiers.Query) iter.Seq2[int, tiers.PartResult] {
+	return reader{tier: t, query: q, window: 1}.all(ctx)
+}
+
+// ReadAll returns the results of [Read]. They are all in memory anyway, so it sends single reads
+// concurrently.
+func ReadAll(ctx context.Context, t tiers.Tier, q tiers.Query) []tiers.PartResult {
+	results := make([]tiers.PartResult, len(q.Parts))
+	for i, r := range (reader{tier: t, query: q, window: readWindow}).all(ctx) {
+		results[i] = r
+	}
+	return results
+}
+
+// Follow is like [Read], but uses tiers.FollowParts, which rate limits do not delay.
+func Follow(ctx context.Context, t tiers.Tier, q tiers.Query) iter.Seq2[int, tiers.PartResult] {
+	return reader{tier: t, query: q, window: 1, follows: true}.all(ctx)
+}
+
+// Failed reports whether err is an error other than a missing znode or a denial.
+func Failed(err error) bool {
+	return err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrNoAuth)
+}
+
+// reader sends the requests for the parts of one query.
+type reader struct {
+	tier    tiers.Tier
+	query   tiers.Query
+	window  int  // the number of concurrent single reads
+	follows bool // batches use FollowParts
+}
+
+func (r reader) all(ctx context.Context) iter.Seq2[int, tiers.PartResult] {
 	return func(yield func(int, tiers.PartResult) bool) {
-		r := reader{tier: t, query: q, batching: len(q.Parts) > 1 && tiers.ReadsParts(t)}
+		parts := r.query.Parts
+		batching := r.follows || len(parts) > 1 && tiers.ReadsParts(r.tier)
 		var stats, results []tiers.PartResult // read ahead; both start at the current part
 		var failure error
-		for i, p := range q.Parts {
-			if len(stats) == 0 && r.batching {
-				stats = r.readStats(ctx, q.Parts[i:])
+		for i := range parts {
+			if len(results) == 0 && batching {
+				if len(stats) == 0 {
+					stats = r.readStats(ctx, parts[i:])
+				}
+				results = r.readContents(ctx, parts[i:], stats)
+				stats = stats[len(results):]
+				batching = len(results) > 0
 			}
-			if len(results) == 0 && r.batching {
-				results = r.readContents(ctx, q.Parts[i:], stats)
+			if len(results) == 0 && failure == nil {
+				results = r.readSingly(ctx, parts[i:min(i+r.window, len(parts))])
 			}
 
 			result := tiers.PartResult{Err: failure}
-			if r.batching {
-				result = results[0]
-				stats, results = stats[1:], results[1:]
-			} else if failure == nil {
-				single := q
-				single.Path, single.Want, single.Parts = p.Path, p.Want, nil
-				result.View, result.Err = t.Read(ctx, single)
+			if failure == nil {
+				result, results = results[0], results[1:]
 			}
 			if Failed(result.Err) {
-				failure = result.Err
+				failure, batching = result.Err, false
 			}
 			if !yield(i, result) {
 				return
@@ -59,21 +98,22 @@ func Read(ctx context.Context, t tiers.Tier, q tiers.Query) iter.Seq2[int, tiers
 	}
 }
 
-// Failed reports whether err is an error other than a missing znode or a denial.
-func Failed(err error) bool {
-	return err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrNoAuth)
-}
-
-// reader sends the batches of one Read.
-type reader struct {
-	tier     tiers.Tier
-	query    tiers.Query
-	batching bool // false once a batch has failed
+// readSingly reads parts concurrently, with one request each.
+func (r reader) readSingly(ctx context.Context, parts []tiers.Part) []tiers.PartResult {
+	results := make([]tiers.PartResult, len(parts))
+	var reads sync.WaitGroup
+	for i, p := range parts {
+		q := r.query
+		q.Path, q.Want, q.Parts = p.Path, p.Want, nil
+		reads.Go(func() { results[i].View, results[i].Err = r.tier.Read(ctx, q) })
+	}
+	reads.Wait()
+	return results
 }
 
 // readStats returns the Stats of the first parts. For an ACL it returns the final result, because
 // reading an ACL needs other permissions than reading a Stat.
-func (r *reader) readStats(ctx context.Context, parts []tiers.Part) []tiers.PartResult {
+func (r reader) readStats(ctx context.Context, parts []tiers.Part) []tiers.PartResult {
 	n := fitting(min(len(parts), maxParts), maxPathBytes, func(i int) int { return len(parts[i].Path) })
 	parts = slices.Clone(parts[:n])
 	for i := range parts {
@@ -85,8 +125,8 @@ func (r *reader) readStats(ctx context.Context, parts []tiers.Part) []tiers.Part
 }
 
 // readContents returns the results of the first parts, given their stats. It rereads only the
-// znodes that have data or children to return.
-func (r *reader) readContents(
+// znodes that have data or children to return. It returns no results if that fails.
+func (r reader) readContents(
 	ctx context.Context, parts []tiers.Part, stats []tiers.PartResult,
 ) []tiers.PartResult {
 	size := func(i int) int { return contentSize(parts[i].Want, &stats[i]) }
@@ -98,10 +138,15 @@ func (r *reader) readContents(
 			indexes, needed = append(indexes, i), append(needed, parts[i])
 		}
 	}
-	if len(needed) > 0 {
-		for n, result := range r.send(ctx, needed) {
-			results[indexes[n]] = result
-		}
+	if len(needed) == 0 {
+		return results
+	}
+	contents := r.send(ctx, needed)
+	if contents == nil {
+		return nil
+	}
+	for n, i := range indexes {
+		results[i] = contents[n]
 	}
 	return results
 }
@@ -120,17 +165,34 @@ func contentSize(want tiers.Want, stat *tiers.PartResult) int {
 	}
 }
 
-// send executes one request. If that fails, it stops batching and returns nil.
-func (r *reader) send(ctx context.Context, parts []tiers.Part) []tiers.PartResult {
+// send executes one batch. It returns nil if the batch must be replaced by single reads.
+func (r reader) send(ctx context.Context, parts []tiers.Part) []tiers.PartResult {
 	q := r.query
 	q.Path, q.Want, q.Parts = parts[0].Path, tiers.WantParts, parts
-	v, err := r.tier.Read(ctx, q) // unlike FollowParts, Read is subject to rate limits
+	if r.follows {
+		return followParts(ctx, r.tier, q)
+	}
+	q.Splittable = true
+	v, err := r.tier.Read(ctx, q)
 	failed := func(p tiers.PartResult) bool { return Failed(p.Err) }
 	if err != nil || len(v.Parts) != len(parts) || slices.ContainsFunc(v.Parts, failed) {
-		r.batching = false
 		return nil
 	}
 	return v.Parts
+}
+
+// followParts returns the result of each part of q. If the request fails, each has its error.
+func followParts(ctx context.Context, t tiers.Tier, q tiers.Query) []tiers.PartResult {
+	results := make([]tiers.PartResult, len(q.Parts))
+	store := func(i int, v tiers.View, err error) { results[i] = tiers.PartResult{View: v, Err: err} }
+	_, err := tiers.FollowParts(ctx, t, q, nil, store).Wait(ctx)
+	if ctx.Err() != nil { // a canceled read may report an unknown outcome, but nothing was written
+		err = ctxerr.Of(ctx)
+	}
+	if err != nil {
+		return slices.Repeat([]tiers.PartResult{{Err: err}}, len(q.Parts))
+	}
+	return results
 }
 
 // fitting returns how many of n items fit within limit, but at least one.

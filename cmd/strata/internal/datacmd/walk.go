@@ -14,7 +14,7 @@ import (
 )
 
 // These are the numbers of znodes that a recursive command visits together. The size of an ACL is
-// unknown until it is read, and ACLs may have to be written concurrently, so their batch is smaller.
+// unknown until it is read, so their batch is smaller.
 const listBatchSize, aclBatchSize = 1024, 256
 
 // visitResult is the result of visiting one znode and of listing its children.
@@ -28,11 +28,7 @@ func readAll(ctx context.Context, t tiers.Tier, q tiers.Query, paths []string) [
 	for _, p := range paths {
 		q.Parts = append(q.Parts, tiers.Part{Path: p, Want: q.Want})
 	}
-	results := make([]tiers.PartResult, len(paths))
-	for i, r := range batch.Read(ctx, t, q) {
-		results[i] = r
-	}
-	return results
+	return batch.ReadAll(ctx, t, q)
 }
 
 // listEach returns a visitor for walkTree that passes each znode's children to visit.

@@ -103,7 +103,7 @@ func EncodeQuery(q *tiers.Query) Query {
 		Caller: EncodeIdentities(q.Caller), Fresh: q.Fresh, Local: q.Local,
 		AtLeast: int64(q.AtLeast),
 		Prefix:  q.Prefix, Revision: q.Revision, Waits: q.Waits, Parts: encodeParts(q.Parts),
-		Contender: q.Contender,
+		Contender: q.Contender, Splittable: q.Splittable,
 	}
 }
 
@@ -114,7 +114,7 @@ func (q *Query) Decode(caller []tiers.Identity) tiers.Query {
 		Path: q.Path, Want: tiers.Want(q.Want), Session: tiers.SessionID(q.Session),
 		Caller: caller, Fresh: q.Fresh, Local: q.Local, AtLeast: tiers.Zxid(q.AtLeast),
 		Prefix: q.Prefix, Revision: q.Revision, Waits: q.Waits, Parts: decodeParts(q.Parts),
-		Contender: q.Contender,
+		Contender: q.Contender, Splittable: q.Splittable,
 	}
 }
 
@@ -136,6 +136,8 @@ type Query struct {
 	Waits     bool
 	Parts     []Part
 	Contender string
+
+	Splittable bool
 }
 
 // View is the wire form of tiers.View.

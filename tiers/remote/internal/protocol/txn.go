@@ -17,7 +17,7 @@ func mayThrottle(t *tiers.Txn) bool {
 func EncodeTxn(t *tiers.Txn) Txn {
 	x := Txn{
 		Session: int64(t.Session), Request: uint64(t.Request), Caller: EncodeIdentities(t.Caller),
-		Ops: make([]Op, len(t.Ops)), Note: t.Note, Shared: !t.Exclusive,
+		Ops: make([]Op, len(t.Ops)), Note: t.Note, Shared: !t.Exclusive, Splittable: t.Splittable,
 	}
 	if mayThrottle(t) {
 		x.Waits, x.Lines = t.Waits, !t.Waits && !t.Waited
@@ -40,7 +40,7 @@ func (t *Txn) Decode(caller []tiers.Identity) tiers.Txn {
 	x := tiers.Txn{
 		Session: tiers.SessionID(t.Session), Request: tiers.RequestID(t.Request), Caller: caller,
 		Ops: make([]tiers.Op, len(t.Ops)), Note: t.Note, Waits: t.Waits,
-		Waited: !t.Waits && !t.Lines, Exclusive: !t.Shared,
+		Waited: !t.Waits && !t.Lines, Exclusive: !t.Shared, Splittable: t.Splittable,
 	}
 	for i := range t.Ops {
 		o := &t.Ops[i]
@@ -75,7 +75,8 @@ type Txn struct {
 	Restart    bool
 	// Shared negates tiers.Txn.Exclusive. An agent of release 0.11.0 omits it, so all its creates
 	// wait for the exchange, including those of its ZooKeeper clients.
-	Shared bool
+	Shared     bool
+	Splittable bool
 }
 
 // Op is the wire form of tiers.Op.

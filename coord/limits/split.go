@@ -1,0 +1,51 @@
+package limits
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// errSplit refuses a splittable request; see tiers.Txn.Splittable.
+var errSplit = fmt.Errorf("%w: a rate limit applies to this batch: send its requests separately",
+	tiers.ErrBadArguments)
+
+// limitsParts reports whether a limit applies to reading any path of q. It ignores the kind of a
+// Stat part, because a Stat can show that there are no data or children to read.
+func (p *limitedTier) limitsParts(q *tiers.Query) bool {
+	for _, part := range q.Parts {
+		wants := []tiers.Want{part.Want}
+		if part.Want == tiers.WantStat {
+			wants = []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren}
+		}
+		for _, want := range wants {
+			if p.limits(q.Caller, q.Session, gate.Request{Op: readOp(want), Path: part.Path}) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// limitsOps reports whether a limit applies to txn, or to any of its operations by itself.
+func (p *limitedTier) limitsOps(txn *tiers.Txn) bool {
+	for i := range txn.Ops {
+		if p.limits(txn.Caller, txn.Session, requestOf(&tiers.Txn{Ops: txn.Ops[i : i+1]})) {
+			return true
+		}
+	}
+	return p.limits(txn.Caller, txn.Session, requestOf(txn))
+}
+
+// limits reports whether a limit applies to r. If so, the limit counts the refused batch as one
+// request.
+func (p *limitedTier) limits(caller []tiers.Identity, id tiers.SessionID, r gate.Request) bool {
+	r.Bytes = headerSize
+	ticket, no := p.admit(caller, id, &r)
+	if ticket != nil {
+		ticket.Done(time.Now(), headerSize)
+	}
+	return ticket != nil || no != nil
+}

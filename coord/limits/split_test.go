@@ -1,0 +1,111 @@
+package limits_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// fill creates dir with n children, and returns a query that lists each child.
+func (c *gatedCluster) fill(t *testing.T, dir string, n int) (q tiers.Query) {
+	t.Helper()
+	ops := []tiers.Op{createOp(dir, tiers.Persistent)}
+	for i := range n {
+		path := fmt.Sprint(dir, "/", i)
+		ops = append(ops, createOp(path, tiers.Persistent))
+		q.Parts = append(q.Parts, tiers.Part{Path: path, Want: tiers.WantChildren})
+	}
+	if _, err := tiers.Do(t.Context(), c.quiet.Tier(), tiers.Txn{Ops: ops}); err != nil {
+		t.Fatal(err)
+	}
+	return q
+}
+
+func TestLimitsCountEachOperationOfBatch(t *testing.T) {
+	const n = 100
+	list := func(t *testing.T, c *gatedCluster, q tiers.Query) (err error) {
+		for _, r := range batch.ReadAll(t.Context(), c.noisy.Tier(), q) {
+			err = errors.Join(err, r.Err)
+		}
+		return err
+	}
+	remove := func(t *testing.T, c *gatedCluster, _ tiers.Query) error {
+		return data.Delete(t.Context(), c.noisy, "/d", data.Recursive())
+	}
+	values := func(t *testing.T, c *gatedCluster, _ tiers.Query) (err error) {
+		for _, e := range data.List(t.Context(), c.noisy, "/d", data.WithValues()) {
+			err = errors.Join(err, e)
+		}
+		return err
+	}
+	multi := func(t *testing.T, c *gatedCluster, q tiers.Query) error {
+		var txn tiers.Txn
+		for _, p := range q.Parts {
+			txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpDelete, Path: p.Path})
+		}
+		_, err := tiers.Do(t.Context(), c.noisy.Tier(), txn)
+		return err
+	}
+	for name, x := range map[string]struct {
+		limit  limits.Limit
+		run    func(*testing.T, *gatedCluster, tiers.Query) error
+		braked bool
+	}{
+		"reads":             {limits.Limit{Op: "read", Rate: 40}, list, true},
+		"getChildren":       {limits.Limit{Op: "getChildren", Rate: 40}, list, true},
+		"deletes":           {limits.Limit{Op: "delete", Rate: 40}, remove, true},
+		"writes":            {limits.Limit{Op: "write", Rate: 40}, remove, true},
+		"another path":      {limits.Limit{Path: "/other", Rate: 1}, remove, false},
+		"List":              {limits.Limit{Op: "read", Rate: 40}, values, false},
+		"application multi": {limits.Limit{Op: "write", Rate: 40}, multi, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				c := newGatedCluster(t, 1)
+				q := c.fill(t, "/d", n)
+				x.limit.Tag = "report"
+				if err := c.gate.Set([]limits.Limit{x.limit}); err != nil {
+					t.Fatal(err)
+				}
+				start := time.Now()
+				if err := x.run(t, c, q); err != nil {
+					t.Fatal(err)
+				}
+				if took := time.Since(start); took > 4*time.Second || x.braked != (took > time.Second) {
+					t.Errorf("%d operations took %v, want at most 4s, and throttled = %v", n, took, x.braked)
+				}
+			})
+		})
+	}
+}
+
+func TestConcurrentRecursiveDeletesFitWriteQueue(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newGatedCluster(t, 1)
+		dirs := []string{"/a", "/b"}
+		for _, dir := range dirs {
+			c.fill(t, dir, 600)
+			commit(t, c.quiet.Tier(), 0, createOp(dir+"/0/child", tiers.Persistent))
+		}
+		if err := c.gate.Set([]limits.Limit{{Tag: "report", Op: "write", Rate: 200}}); err != nil {
+			t.Fatal(err)
+		}
+		var work sync.WaitGroup
+		for _, dir := range dirs {
+			work.Go(func() {
+				if err := data.Delete(t.Context(), c.noisy, dir, data.Recursive()); err != nil {
+					t.Errorf("Delete(%s) = %v, want success", dir, err)
+				}
+			})
+		}
+		work.Wait()
+	})
+}
