@@ -248,6 +248,29 @@ def ctrl_c_leaves_the_queue(d, program):
     assert not waiter.has_started()
     assert waiter.errors() == ""
 
+    waiter = d.start_waiter(program)
+    waiter.p.terminate()  # unlike a terminal, this signals only the client
+    until("the terminated waiter has left the queue", lambda: d.contenders() == 1, VALIDITY)
+
+
+def command_line_and_input_reach_the_job(d, program):
+    ca = os.path.join(certificates(), "ca.pem")
+    environment = dict(os.environ, STRATA_ADMIN_TOKEN=TOKENS["write"], CURL_CA_BUNDLE=ca, SSL_CERT_FILE=ca, no_proxy="*")
+
+    def run(*args):
+        return subprocess.run([*program, *args], env=environment, input="hello", text=True, capture_output=True,
+                              timeout=harness.PATIENCE, check=False)
+
+    url = f"https://{d.address}{HOLDER}{LOCK}"
+    result = run(url, "--", "cat")
+    assert (result.returncode, result.stdout) == (0, "hello"), result
+    for args in (), (url,), (url, "--"), (LOCK, "cat"):
+        result = run(*args)
+        assert result.returncode == 1 and "usage" in result.stderr, result
+    result = run(url, "no-such-command")
+    assert result.returncode != 0 and "Traceback" not in result.stderr, result
+    assert d.is_free(), "the client has not released the lock"
+
 
 def job_survives_a_killed_leader(d, program):
     holder = d.start_holder(program)
@@ -264,7 +287,7 @@ def deleted_lock_stops_the_job(d, program):
     client = d.start_holder(program)
     subprocess.run([harness.binary(), "rm", "-r", LOCK, "--members", d.members[0].bind], check=True,
                    capture_output=True)
-    client.expect_exit(1)
+    client.expect_exit(76)
     assert " 410 " in client.errors()
 
 
@@ -282,13 +305,15 @@ def job_stops_in_time(d, program, fault):
 
 
 def frozen_proxy_stops_the_job(d, program):
-    job_stops_in_time(d, program, lambda _: d.proxy.p.send_signal(signal.SIGSTOP)).expect_exit(137)
+    holder = job_stops_in_time(d, program, lambda _: d.proxy.p.send_signal(signal.SIGSTOP))
+    holder.expect_exit(76)
+    assert "lost the lock" in holder.errors()
 
 
 def suspended_client_stops_the_job(d, program):
     holder = job_stops_in_time(d, program, lambda client: client.signal_group(signal.SIGSTOP))
     holder.signal_group(signal.SIGCONT)
-    assert holder.p.wait(harness.PATIENCE) in (1, 137)  # it notices either the 410 or the dead job first
+    holder.expect_exit(76)
 
 
 def killed_client_stops_the_job(d, program):
@@ -382,6 +407,7 @@ CLIENT_TESTS = [
     job_runs_under_the_lock, signals_stop_the_job_before_the_release, ctrl_c_leaves_the_queue,
     job_survives_a_killed_leader, deleted_lock_stops_the_job, frozen_proxy_stops_the_job,
     suspended_client_stops_the_job, killed_client_stops_the_job, permanent_errors_end_the_client,
+    command_line_and_input_reach_the_job,
 ]
 CASES = [
     *(case(test, haproxy, BASH) for test in CLIENT_TESTS),

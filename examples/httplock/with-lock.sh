@@ -1,18 +1,22 @@
 #!/usr/bin/env bash
 # Usage: with-lock.sh 'http://localhost:8080/v1/locks/holder?path=/locks/job' COMMAND...
 # Runs COMMAND while it holds a lock; see docs/locks.md. It needs Linux, curl and jq.
-url=${1:?usage: with-lock.sh URL COMMAND...} job=
+url=$1 job=
+shift
+[[ $1 == -- ]] && shift
+[[ $url =~ ^https?://.*\? && $1 ]] || { echo "usage: with-lock.sh URL COMMAND..." >&2; exit 1; }
 headers=${STRATA_ADMIN_TOKEN:+Authorization: Bearer $STRATA_ADMIN_TOKEN}
 
 # call METHOD TIMEOUT URL [CURL-FLAG...] sets body. It fails if a retry can help, or else exits.
 call() {
-  body=$(curl -sS -w '%{http_code}' -H @- -X "$1" -m "${@:2}" <<< "$headers") || return
+  # setpriv stops curl if this script is killed, so that a waiting request leaves the queue.
+  body=$(exec setpriv --pdeathsig TERM curl -sS -w '%{http_code}' -H @- -X "$1" -m "${@:2}" <<< "$headers") || return
   local status=${body: -3}
   body=${body%???}
   [[ $status == 20[04] ]] && return
   [[ $status == 409 ]] || echo "$1 $url: $status $body" >&2
   [[ $status =~ 409|429|5.. ]] && return 1
-  exit 1
+  exit $((status == 410 ? 76 : 1))
 }
 
 now_ms() { read -r uptime _ < /proc/uptime && echo $((10#${uptime/./}0)); }
@@ -21,9 +25,9 @@ now_ms() { read -r uptime _ < /proc/uptime && echo $((10#${uptime/./}0)); }
 renew() {
   local sent
   sent=$(now_ms)
-  call PUT 2 "$url" || return
+  call PUT 1 "$url" || return
   left=$(((sent + $(jq .valid_ms <<< "$body") - 500 - $(now_ms)) / 1000))
-  ((left > 0))
+  ((left > 0)) && deadline=$(($(now_ms) + left * 1000))
 }
 
 release() {
@@ -38,10 +42,16 @@ trap release EXIT
 until renew; do sleep 1; done # the wait may have used up the validity
 
 trap 'kill -TERM -- "-$job"' INT TERM HUP # renewals continue while the job shuts down
-STRATA_LOCK_TOKEN=$token setsid "${@:2}" &
+STRATA_LOCK_TOKEN=$token setsid "$@" <&0 &
 job=$!
 # The watchdog kills the job when the validity ends, even if this script is stuck or killed.
 exec 3> >(left=$left setsid bash -c "while read -rt \$left left; do :; done; kill -KILL -- -$job" 2> /dev/null)
 trap '' PIPE
-while sleep 1; kill -0 "$job" 2> /dev/null; do renew && echo "$left" >&3; done
+pause=1
+while sleep "$pause"; kill -0 "$job" 2> /dev/null; do
+  if renew; then pause=1; echo "$left" >&3; else pause=0.1; fi
+done
 wait "$job"
+status=$?
+((status == 137 && $(now_ms) >= deadline)) && { echo "lost the lock: no renewal succeeded in time" >&2; exit 76; }
+exit "$status"

@@ -19,7 +19,7 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 
-def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: float = 2) -> Any:
+def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: float = 1) -> Any:
     """Returns the response's JSON, or None if a retry can help. Exits after any other error."""
     headers = {"Strata-Handle": handle} if handle else {}
     if token := os.environ.get("STRATA_ADMIN_TOKEN"):
@@ -32,7 +32,7 @@ def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: fl
             if error.code != 409:
                 print(method, url, error.code, error.read().decode(errors="replace"), file=sys.stderr)
             if error.code not in (409, 429) and error.code < 500:
-                sys.exit(1)
+                sys.exit(76 if error.code == 410 else 1)
     except (OSError, HTTPException) as error:
         print(method, url, error, file=sys.stderr)
     return None
@@ -79,22 +79,33 @@ def run_locked(url: str, command: list[str]) -> int:
             signal.signal(number, lambda *_: kill(job, signal.SIGTERM) if job else None)
         environment = dict(os.environ, STRATA_LOCK_TOKEN=str(grant["token"]))
         job = subprocess.Popen(command, env=environment, start_new_session=True)
-        watchdog = start_watchdog(job, deadline)
+        watchdog, pause = start_watchdog(job, deadline), 1.0
         while True:
             with suppress(subprocess.TimeoutExpired):
-                status = job.wait(timeout=1)
+                status = job.wait(timeout=pause)
+                if status == -signal.SIGKILL and time.monotonic() >= deadline:
+                    print("lost the lock: no renewal succeeded in time", file=sys.stderr)
+                    return 76
                 return status if status >= 0 else 128 - status
-            if deadline := renew(url, handle):
+            pause = 0.1
+            if renewed := renew(url, handle):
                 with suppress(BrokenPipeError):  # the watchdog has killed the job
-                    watchdog.send(deadline)
+                    watchdog.send(renewed)
+                    deadline, pause = renewed, 1
     finally:
         if job:
             kill(job)  # the job stops first
             job.wait()
         with suppress(SystemExit):  # if this fails, the lock expires
-            call("DELETE", url, handle)
+            call("DELETE", url, handle, timeout=2)
 
 
 if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # no traceback for Ctrl-C during the wait
-    sys.exit(run_locked(sys.argv[1], sys.argv[2:]) if len(sys.argv) > 2 else __doc__)
+    command = sys.argv[3:] if sys.argv[2:3] == ["--"] else sys.argv[2:]
+    if not command or not sys.argv[1].startswith(("http://", "https://")):
+        sys.exit("usage: with_lock.py URL COMMAND...")
+    try:
+        sys.exit(run_locked(sys.argv[1], command))
+    except OSError as error:  # the command cannot be started
+        sys.exit(str(error))
