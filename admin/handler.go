@@ -115,6 +115,7 @@ type Config struct {
 	// Locks serves GET /v1/locks.
 	Locks http.Handler
 	// LockHolder serves /v1/locks/holder. GET requires App or BacksUp, and other methods Writer.
+	// It also serves GET /v1/locks/openapi.yaml.
 	LockHolder http.Handler
 	// Sessions serves GET /v1/sessions.
 	Sessions http.Handler
@@ -281,7 +282,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/traffic    request statistics by path, client and operation; see also /v1/traffic/cluster
 /v1/limits     client rate limits
 /v1/tree?path=PATH  a znode and its children
-/v1/locks      lock holders and waiters
+/v1/locks      lock holders and waiters; to take a lock, see /v1/locks/openapi.yaml
 /v1/shards     shard owners and pending moves
 /v1/disk       free disk space and fsync latency
 /v1/access     your user name and role

@@ -146,6 +146,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("DELETE /v1/tree", always(writeData), tree),
 		public("GET /v1/locks", always(viewStatus), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
+		public("GET /v1/locks/openapi.yaml", always(viewStatus), holder),
 		public("GET /v1/locks/holder", always(readData), holder),
 		public("POST /v1/locks/holder", always(writeData), holder),
 		public("PUT /v1/locks/holder", always(writeData), holder),

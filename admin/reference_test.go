@@ -102,10 +102,6 @@ var endpoints = [][2]string{
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits directories."},
 	{"DELETE /v1/tree", "Deletes the znode 'path' if it has the 'version' and the optional 'changed_zxid' from 'GET /v1/tree'. Otherwise the status is 409. A version is negative after an overflow, and -1 does not mean any version. 'If-Match' and 'If-None-Match' are also compared with the ETag of 'GET /v1/tree/value', and fail with status 412. On an eventual route, the comparisons are not atomic with the delete. 'below=true' also deletes its descendants. A recursive delete is never atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
-	{"POST /v1/locks/holder", "Acquires the [lock](../locks.md) 'path', and returns a secret 'handle', the fencing 'token' and 'valid_ms'. The caller holds the lock until 'valid_ms' after it sent the request, so renew after a wait. 'ttl' (default 10s) must be within the bounds on session timeouts. The status is 409 if the lock is still held after 'wait' (default 30s, up to 10m), and '0s' tries once. A request that may wait counts as a long poll. The body, of up to 4 KiB, is the holder's value."},
-	{"PUT /v1/locks/holder", "Renews the lock whose handle is in the header 'Strata-Handle', at any server, and responds like POST. The status is 410 if the lock is permanently lost. Status 503 implies nothing about the lock."},
-	{"DELETE /v1/locks/holder", "Releases the lock whose handle is in the header 'Strata-Handle'. The status is 204, even if the lock was already lost."},
-	{"GET /v1/locks/holder", "Returns the 'value', 'token' and 'session' of the lock's holder, or status 404 if the lock is free. A value that is not UTF-8 is in 'value_base64'."},
 	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. The other parameters are filters. 'coverage' names the members that did not respond."},
 	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups, and that of 'underreplicated' shards unless it is 0. 'below' lists only the groups at or below a path, which an agent then searches instead of '/locks'. With 'path', returns that group's instances, owners and pending moves. Without a quorum, 'stale' is true and 'health' is omitted."},
 
@@ -275,6 +271,7 @@ func TestHTTPReference(t *testing.T) {
 	const file = "../docs/reference/http-api.md"
 	w := newReferenceWriter(t)
 	w.writeEndpoints()
+	w.writeOpenAPI("Lock holders", "server/internal/httpapi/openapi.yaml")
 	w.writeOpenAPI("Configuration", "coord/config/confighttp/openapi.yaml")
 	w.writeOpenAPI("Service discovery", "coord/discovery/discoveryhttp/openapi.yaml")
 	for pattern := range w.undocumented {

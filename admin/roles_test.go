@@ -21,7 +21,7 @@ var endpointsByRoles = map[string][]string{
 		"GET /v1/members", "GET /commands", "GET /commands/", "GET /commands/mntr",
 		"GET /commands/ruok", "GET /commands/srvr", "GET /commands/none", "GET /v1/locks",
 		"GET /v1/shards", "GET /v1/services", "GET /v1/services/api", "GET /v1/http_sd",
-		"GET /v1/openapi.yaml",
+		"GET /v1/openapi.yaml", "GET /v1/locks/openapi.yaml",
 	},
 	"stranger read register app write backup change": {"GET /v1/access"},
 	"read backup change": {

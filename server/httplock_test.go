@@ -39,6 +39,7 @@ type lockCall struct{ method, target, query, handle, body, user string }
 type lockReply struct {
 	call   lockCall
 	status int
+	header http.Header
 	text   string
 	until  time.Time // the end of the client's lease, if the status is 200
 
@@ -64,7 +65,7 @@ func (c lockCall) send(ctx context.Context, srv *Server) lockReply {
 
 	sent, w := time.Now(), httptest.NewRecorder()
 	srv.AdminHandler().ServeHTTP(w, r)
-	reply := lockReply{call: c, status: w.Code, text: w.Body.String()}
+	reply := lockReply{call: c, status: w.Code, header: w.Header(), text: w.Body.String()}
 	_ = json.Unmarshal(w.Body.Bytes(), &reply) // errors are plain text
 	reply.until = sent.Add(time.Duration(reply.ValidMS) * time.Millisecond)
 	return reply
@@ -465,6 +466,24 @@ func TestEndedHTTPLockIsLostImmediatelyAtEveryServer(t *testing.T) {
 			grant.then("DELETE").expect(t, c.server(i), 204)
 		}
 		postJob("&wait=0s").expect(t, c.server(node), 409) // the lease has not run out
+	})
+}
+
+func TestEndedHTTPWaiterIsAdvisedToRepeatItsRequest(t *testing.T) {
+	t.Parallel()
+	withEndingCluster(t, "member", func(t *testing.T, c *endingCluster) {
+		member := c.Node(c.follower)
+		holder := c.open(c.follower)
+		c.acquire(holder, jobLock)
+		reply := startWaiter(t.Context(), t, postJob(""), c.server(c.follower), member)
+		for _, s := range member.SessionList() {
+			if s.ID != holder.ID() && len(s.Ephemerals) > 0 && tiers.AtOrBelow(s.Ephemerals[0], jobLock) {
+				c.end(c.other, s.ID)
+			}
+		}
+		if r := (<-reply).expect(t, 503); !strings.Contains(r.text, "repeat the request") {
+			t.Errorf("response = %s, want the advice to repeat the request", r.text)
+		}
 	})
 }
 

@@ -31,6 +31,9 @@ func (h *Handler) putExpiring(
 	caller := h.cfg.Caller(r)
 	tree := callerTree{creatorTier{tiers.As(h.cfg.Node.Tier(), caller...), revert.CreatorACL(caller)}}
 	stat, err := data.Stat(ctx, tree, path)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("%w: no quorum has responded, so nothing was written: repeat the request", err)
+	}
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Stat{}, err
 	}

@@ -93,10 +93,11 @@ var endpoints = map[string]Input{
 	"GET /v1/locks":      {single: "like"},
 	"GET /v1/shards":     {single: "path below", booleans: "health"},
 
-	"GET /v1/locks/holder":    {single: "path"},
-	"POST /v1/locks/holder":   {single: "path ttl wait", Body: true},
-	"PUT /v1/locks/holder":    {single: "path"},
-	"DELETE /v1/locks/holder": {single: "path"},
+	"GET /v1/locks/openapi.yaml": {},
+	"GET /v1/locks/holder":       {single: "path"},
+	"POST /v1/locks/holder":      {single: "path ttl wait", Body: true},
+	"PUT /v1/locks/holder":       {single: "path"},
+	"DELETE /v1/locks/holder":    {single: "path"},
 
 	"GET /v1/config/value":        {single: "path version" + longPoll},
 	"GET /v1/config/values":       {single: "path" + longPoll},

@@ -35,7 +35,7 @@ var endpointPolicies = map[string]string{
 	"DELETE /v1/tree": limited, "GET /v1/locks": limited, "GET /v1/shards": limited,
 	"/v1/config/":  limited,
 	"/v1/services": limited, "/v1/services/": limited, "/v1/http_sd": limited,
-	"/v1/openapi.yaml": limited,
+	"/v1/openapi.yaml": limited, "GET /v1/locks/openapi.yaml": limited,
 
 	"PUT /v1/config/value": limited, "PUT /v1/config/rollback": limited,
 	"GET /v1/locks/holder": limited, "POST /v1/locks/holder": limited,

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,9 @@ const (
 	// holderTimeout is how long a GET, or a single attempt to acquire, waits for the cluster.
 	holderTimeout = 5 * time.Second
 )
+
+//go:embed openapi.yaml
+var holderSpec []byte
 
 // Holder serves /v1/locks/holder, the locks of clients that have only HTTP. The zero value is ready
 // to use.
@@ -90,6 +94,10 @@ func (h *Holder) enter() (*holderBackend, error) {
 
 // ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
 func (h *Holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/v1/locks/openapi.yaml" {
+		httpjson.Send(w, http.StatusOK, "application/yaml", holderSpec)
+		return
+	}
 	if err := h.serve(w, r); err != nil {
 		// Clients retry after 409, so only a lock that is held gets that status.
 		httpjson.Error(w, err, httpjson.Mapping{Err: lock.ErrHeld, Status: http.StatusConflict},

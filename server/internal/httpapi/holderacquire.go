@@ -94,6 +94,10 @@ func (l *httpLock) acquire(
 	}
 
 	held, err := l.take(ctx, lock.New(s, l.path, lock.Identifier(string(value))), deadline)
+	if cause := context.Cause(s.Context()); err != nil && cause != nil {
+		err = httpjson.WithStatus(http.StatusServiceUnavailable,
+			fmt.Errorf("wait for %s: the request has left the queue: %w: repeat the request", l.path, cause))
+	}
 	if err == nil && request.Err() != nil {
 		_ = held.Release(ctx) // otherwise Close waits for the holder
 	}
