@@ -96,7 +96,7 @@ func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
 	granted := []tiers.ACL{{Perms: tiers.PermAll &^ tiers.PermAdmin, Who: tiers.Anyone}}
 	for _, dir := range []string{
 		"/locks/red/job", "/locks/red/db/shard-coordinator", "/jobs/red/db/shard-coordinator",
-		"/locks/vault/open", "/locks/vault/unreadable",
+		"/locks/vault/open", "/locks/vault/unreadable", "/locks/public/job",
 	} {
 		expectCommand(t, "set "+dir+" 1", 0, "")
 		_, err := tiers.Do(t.Context(), session.Tier(), tiers.Txn{Session: session.ID(), Ops: []tiers.Op{{
@@ -112,6 +112,7 @@ func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
 	for _, path := range []string{"/locks/red", "/jobs/red"} {
 		expectCommand(t, "acl set "+path+" world:anyone:cdrw", 0, "")
 	}
+	expectCommand(t, "acl set /locks/public world:anyone:r", 0, "")
 	for _, path := range []string{
 		"/locks/vault/unreadable", "/locks/vault", "/locks", "/jobs", "/services/red/vault", "/services", "/",
 	} {
@@ -132,11 +133,18 @@ func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
 	for role, addr := range map[string]string{"member": m.addrs["admin"], "agent": addrs["admin"]} {
 		// Commands would send the member's local token, which bypasses ACLs.
 		for _, c := range []struct{ target, want, omitted string }{
-			{"locks", "/locks/red/job", "vault"},
+			{"locks", `"count":0`, "x__lock__"},
+			{"locks?like=/locks/pub", `"count":0`, "public"},
+			{"locks?like=/locks/public", "/locks/public/job", "vault"},
+			{"locks?like=/locks/vault/open/", `"count":1`, "unreadable"},
+			{"locks?like=/locks/vault/unreadable/", `"count":0`, "x__lock__"},
+			{"locks?like=/locks/red/", "/locks/red/job", `"hidden"`},
+			{"locks?like=/locks/red/", "/locks/red/job", `"note"`},
+			{"shards?below=/locks/red", "/locks/red/db", `"hidden"`},
 			{"locks?like=/locks/red/", "/locks/red/job", "/jobs"},
 			{"locks?like=/jobs/red/", "/jobs/red/db", "/locks/red"},
 			{"locks?like=/locks/vault/", `"count":0`, "x__lock__"},
-			{"shards", "/locks/red/db", "vault"},
+			{"shards", `"groups":[]`, "/locks/red"},
 			{"shards?below=/jobs/red&health=true", "/jobs/red/db", "/locks"},
 			{"shards?below=/locks/re", `"groups":[]`, "/locks/red"},
 		} {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,9 +58,20 @@ type scanKey struct {
 	permissions string // see permissionKey
 }
 
+// lockSurvey is the result of a scan for locks. It includes the hidden ones, because that depends on
+// the query; see selectFrom.
+type lockSurvey struct {
+	locks      []api.Lock
+	visibility lockVisibility
+	skipped    map[string]bool // see contenders.hidden
+	// unreadableContenders counts the holders and waiters that are omitted, by the lock's path.
+	unreadableContenders map[string]int
+	note                 string
+}
+
 // cachedScan is the cached result of a scan for locks.
 type cachedScan struct {
-	api.LockList
+	lockSurvey
 	err   error     // set if the survey failed
 	until time.Time // expiry of the cache entry
 }
@@ -80,9 +92,9 @@ type contenders struct {
 	paths []string
 	at    map[tiers.SessionID]string // the member of each session, if known
 	note  string                     // describes omitted locks, if any
-	// hidden counts the znodes that were skipped because of their ACLs, whether or not they belong
+	// hidden has the znodes that were skipped because of their ACLs, whether or not they belong
 	// to locks.
-	hidden int
+	hidden map[string]bool
 }
 
 // omitStaleRoutes removes the paths on the readonly routes that the member is too stale to read,
@@ -162,19 +174,39 @@ func (l *Locks) search(r *http.Request, q lockQuery) (api.LockList, error) {
 		return reply.List, nil
 	}
 	all, err := l.cachedSurvey(r.Context(), find, admin.IdentitiesOf(r), q.Like)
+	if find.within != nil && q.subtree() != "/" {
+		all.note = "" // the agent has searched the whole subtree
+	}
 	return q.selectFrom(&all), err
 }
 
-// selectFrom returns the part of a survey that matches q.
-func (q lockQuery) selectFrom(all *api.LockList) api.LockList {
+// subtree returns the path that q names with a trailing slash, or else the root.
+func (q lockQuery) subtree() string {
+	if path, ok := strings.CutSuffix(q.Like, "/"); ok && tiers.ValidPath(path) {
+		return path
+	}
+	return "/"
+}
+
+// selectFrom returns the part of a survey that matches q and is visible.
+func (q lockQuery) selectFrom(all *lockSurvey) api.LockList {
+	named, subtree := strings.TrimSuffix(q.Like, "/"), q.subtree()
 	found := []api.Lock{}
-	for i := range all.Locks {
-		if strings.Contains(all.Locks[i].Path+"/", q.Like) {
-			found = append(found, all.Locks[i])
+	for i := range all.locks {
+		if x := &all.locks[i]; strings.Contains(x.Path+"/", q.Like) && !all.visibility.hides(x.Path, named) {
+			found = append(found, *x)
+		}
+	}
+
+	hidden := countTopmost(all.visibility.unreadable, subtree)
+	for path, n := range all.unreadableContenders {
+		if tiers.AtOrBelow(cmp.Or(path, "/"), subtree) && !all.visibility.hides(path, named) {
+			hidden += n
 		}
 	}
 	return api.LockList{
-		Locks: truncateLocks(found, q.Limit), Count: len(found), Note: all.Note, Hidden: all.Hidden,
+		Locks: truncateLocks(found, q.Limit), Count: len(found), Note: all.note,
+		Hidden: max(hidden, countTopmost(all.skipped, subtree)),
 	}
 }
 
@@ -182,7 +214,7 @@ func (q lockQuery) selectFrom(all *api.LockList) api.LockList {
 // with the same permissions share the result.
 func (l *Locks) cachedSurvey(
 	ctx context.Context, find *ContenderFinder, ids []tiers.Identity, like string,
-) (api.LockList, error) {
+) (lockSurvey, error) {
 	key := scanKey{permissions: permissionKey(ids)}
 	if find.within != nil {
 		key.within = find.within(like)
@@ -192,15 +224,15 @@ func (l *Locks) cachedSurvey(
 	start := time.Now()
 	maps.DeleteFunc(l.known, func(_ scanKey, s cachedScan) bool { return !start.Before(s.until) })
 	if s, ok := l.known[key]; ok {
-		return s.LockList, s.err
+		return s.lockSurvey, s.err
 	}
 	if find.within != nil && len(l.known) == maxSurveys {
-		return api.LockList{}, errSurveys
+		return lockSurvey{}, errSurveys
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
 	defer cancel()
 	var s cachedScan
-	s.LockList, s.err = l.survey(ctx, find, key.within, ids)
+	s.lockSurvey, s.err = l.survey(ctx, find, key.within, ids)
 	now, ttl := time.Now(), minSurveyTTL
 	if s.err == nil {
 		ttl = max(ttl, surveyShare*now.Sub(start))
@@ -210,7 +242,7 @@ func (l *Locks) cachedSurvey(
 		l.known = make(map[scanKey]cachedScan)
 	}
 	l.known[key] = s
-	return s.LockList, s.err
+	return s.lockSurvey, s.err
 }
 
 var errSurveys = errors.New(
@@ -218,21 +250,21 @@ var errSurveys = errors.New(
 
 func (l *Locks) survey(
 	ctx context.Context, find *ContenderFinder, within string, caller []tiers.Identity,
-) (api.LockList, error) {
+) (lockSurvey, error) {
 	candidates, err := find.at(ctx, within)
 	if err != nil {
-		return api.LockList{}, err
+		return lockSurvey{}, err
 	}
 	candidates.omitStaleRoutes(ctx)
 
 	tier := tiers.As(candidates.tier, caller...)
 	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
-		return api.LockList{}, withoutPath("list the locks", err)
+		return lockSurvey{}, withoutPath("list the locks", err)
 	}
-	found, hidden, err := filterReadableLocks(ctx, tier, found)
+	visibility, err := checkVisibility(ctx, tier, found)
 	if err != nil {
-		return api.LockList{}, err
+		return lockSurvey{}, err
 	}
 
 	describe := func(list []lock.Claimant) []api.Claimant {
@@ -246,8 +278,11 @@ func (l *Locks) survey(
 		return some
 	}
 	all := make([]api.Lock, 0, len(found))
+	unreadable := make(map[string]int)
 	for _, x := range found {
-		hidden += x.Hidden
+		if x.Hidden > 0 {
+			unreadable[x.Path] += x.Hidden
+		}
 		if len(x.Holders)+len(x.Waiting) == 0 {
 			continue
 		}
@@ -256,7 +291,8 @@ func (l *Locks) survey(
 	}
 
 	slices.SortStableFunc(all, compareLocks)
-	return api.LockList{
-		Locks: all, Count: len(all), Note: candidates.note, Hidden: max(hidden, candidates.hidden),
+	return lockSurvey{
+		locks: all, visibility: visibility, skipped: candidates.hidden,
+		unreadableContenders: unreadable, note: candidates.note,
 	}, nil
 }

@@ -45,7 +45,7 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 			return nil, fmt.Errorf("list the locks under %s: %w: query a member instead",
 				below, err)
 		}
-		c := &contenders{tier: p, paths: slices.Collect(maps.Keys(p.hidden)), hidden: len(p.hidden)}
+		c := &contenders{tier: p, paths: slices.Collect(maps.Keys(p.hidden)), hidden: p.hidden}
 		for at, z := range p.znodes {
 			if z.Stat.EphemeralOwner != 0 {
 				c.paths = append(c.paths, at)
@@ -55,7 +55,7 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 		if !whole {
 			which = " that it has permission to read"
 		}
-		c.note = fmt.Sprintf("This agent lists only the locks under %s%s. To list those under another path, search for that path with a trailing slash. Members list all locks.", below, which)
+		c.note = fmt.Sprintf("This agent lists only the locks under %s%s. To list those under another path, search for that path with a trailing slash. Members list all locks that you may read.", below, which)
 		return c, nil
 	}}
 }
@@ -136,17 +136,9 @@ func (p *treeSnapshot) findHidden(ctx context.Context, root string) error {
 	if _, ok := p.znodes[root]; !ok && len(p.znodes) > 0 {
 		p.hidden[root] = true
 	}
-	// The member also sends readable descendants of unreadable znodes. Drop the open ones, parents
-	// first, as filterReadableLocks does.
-	for _, child := range slices.Sorted(maps.Keys(p.znodes)) {
-		parent := tiers.ParentPath(child)
-		if _, ok := p.znodes[parent]; ok || child == root {
-			continue
-		}
-		if isOpen(p.znodes[child].ACL) {
-			delete(p.znodes, child)
-		} else {
-			p.hidden[parent] = true
+	for child := range p.znodes { // the member also sends readable descendants of unreadable znodes
+		if _, ok := p.znodes[tiers.ParentPath(child)]; !ok && child != root {
+			p.hidden[tiers.ParentPath(child)] = true
 		}
 	}
 	visible := make(map[string]int32)

@@ -53,7 +53,7 @@ func TestShardLocksDoNotHideOtherLocks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			slices.SortStableFunc(c.locks, compareLocks)
-			list := lockQuery{Limit: maxLocks}.selectFrom(&api.LockList{Locks: c.locks})
+			list := lockQuery{Limit: maxLocks}.selectFrom(&lockSurvey{locks: c.locks})
 			got := make(map[string]int)
 			for _, l := range list.Locks {
 				got[path.Dir(l.Path)]++

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -23,8 +24,8 @@ const incompleteGroups = "This server cannot search every path. A member that ha
 
 type shardQuery struct {
 	Health bool `json:"health,omitempty"` // fill api.ShardGroups.Health
-
-	below string // the subtree that an agent searches, if not empty; a member searches all
+	// Below is the subtree that the caller has named, or empty. The reply may include other groups.
+	Below string `json:"below,omitempty"`
 }
 
 type shardReply struct {
@@ -69,7 +70,7 @@ func (s *Shards) listAtMember(
 	if err != nil {
 		return api.ShardGroups{}, err
 	}
-	list, err := listReadableGroups(ctx, tiers.As(tree, caller...), groups)
+	list, err := listReadableGroups(ctx, tiers.As(tree, caller...), groups, q.Below)
 	if err == nil && q.Health {
 		// All callers share the summaries, so they cover the hidden groups too.
 		list.Health = s.health.summarize(ctx, tiers.As(tree, identity.Super()), groups, list.Groups)
@@ -78,9 +79,9 @@ func (s *Shards) listAtMember(
 }
 
 // listReadableGroups lists the groups whose routing table and election t may read; see
-// filterReadableLocks.
+// lockVisibility.
 func listReadableGroups(
-	ctx context.Context, t tiers.Tier, groups []shardGroup,
+	ctx context.Context, t tiers.Tier, groups []shardGroup, named string,
 ) (api.ShardGroups, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
@@ -94,16 +95,18 @@ func listReadableGroups(
 	for _, path := range required.paths {
 		znodes = append(znodes, lock.Standing{Path: path})
 	}
-	znodes, hidden, err := filterReadableLocks(ctx, t, znodes)
+	visibility, err := checkVisibility(ctx, t, znodes)
 	if err != nil {
 		return api.ShardGroups{}, err
 	}
 	readable := make(map[string]bool)
-	for i := range znodes {
-		readable[znodes[i].Path] = true
+	for _, path := range required.paths {
+		readable[path] = !visibility.hides(path, named)
 	}
 
-	list := api.ShardGroups{Groups: []string{}, Hidden: hidden}
+	list := api.ShardGroups{
+		Groups: []string{}, Hidden: countTopmost(visibility.unreadable, cmp.Or(named, "/")),
+	}
 	if required.note != "" {
 		list.Note = incompleteGroups
 	}
@@ -123,8 +126,8 @@ func listReadableGroups(
 // instance with Role Auto if no voter responds.
 func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, error) {
 	like := coordinatorSuffix
-	if q.below != "" && q.below != "/" {
-		like = q.below + "/"
+	if q.Below != "" && q.Below != "/" {
+		like = q.Below + "/"
 	}
 	all, err := s.Locks.search(r, lockQuery{Like: like, Limit: math.MaxInt32})
 	if err != nil {
@@ -148,7 +151,7 @@ func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, er
 		}
 		// Every caller has the agent's own permissions, but a subtree's samples are incomplete.
 		health := &s.health
-		if q.below != "" {
+		if q.Below != "" {
 			health = new(shardHealth)
 		}
 		list.Health = health.summarize(r.Context(), tree.tier, groups, list.Groups)

@@ -156,7 +156,7 @@ func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 			required = append(required, lock.Standing{Path: path})
 		}
 		label := ""
-		if _, hidden, err := filterReadableLocks(ctx, tree, required); err == nil && hidden == 0 {
+		if v, err := checkVisibility(ctx, tree, required); err == nil && len(v.blockers) == 0 {
 			label = g.path
 		}
 		groups[label] = append(groups[label], status)

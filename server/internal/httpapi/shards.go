@@ -76,7 +76,7 @@ func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stale := s.isStale()
-	list, err := s.list(r, shardQuery{below: below, Health: httpinput.Bool(r, "health") && !stale})
+	list, err := s.list(r, shardQuery{Below: below, Health: httpinput.Bool(r, "health") && !stale})
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
@@ -103,11 +103,11 @@ func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	defer cancel()
 	view := asCaller(r, tree)
 	// Hide the shard group as /v1/locks hides a lock.
-	_, hidden, err := filterReadableLocks(ctx, view.Tier(), []lock.Standing{{Path: path}})
+	visibility, err := checkVisibility(ctx, view.Tier(), []lock.Standing{{Path: path}})
 	if err != nil {
 		return nil, err
 	}
-	if hidden > 0 {
+	if visibility.hides(path, path) {
 		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrNoAuth}
 	}
 	return shard.Inspect(ctx, view, path)

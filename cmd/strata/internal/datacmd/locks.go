@@ -35,8 +35,9 @@ To free a lock whose holder is stuck, pass its session to "strata sessions end".
 the holder as ending until its lease has run out.
 
 The list has the locks whose znode you may read, even if you may not read their ancestors. A znode
-with the open ACL is hidden if its parent is. An agent also omits the locks that it may not read
-itself. The number of unreadable znodes is printed on stderr.`,
+that anyone may read is hidden if its parent is, unless TEXT names it or an ancestor below that
+parent. An agent also omits the locks that it may not read itself. The number of unreadable znodes
+is printed on stderr.`,
 		Example: "  strata locks\n  strata locks /locks/billing -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
