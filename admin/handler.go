@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -37,11 +38,9 @@ type Config struct {
 	Log *Log
 	// Connections is the HTTP server's connection limit. The handler reserves an eighth of it for
 	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug. Zero
-	// means no limit.
+	// means no limit. Long polls, event streams and waiting lock requests are not counted, so limit
+	// those in Public.
 	Connections int
-	// Uncounted, if not nil, reports whether the server counts the connection of a request against
-	// another limit than Connections, as it may for long polls.
-	Uncounted func(*http.Request) bool
 	// Traffic returns the counters of the ZooKeeper listener. If nil, the counters are zero.
 	Traffic func() Traffic
 	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
@@ -209,8 +208,7 @@ func (h handler) reserveConnections(next http.Handler) http.Handler {
 	}
 	busy := make(chan struct{}, h.cfg.Connections-(h.cfg.Connections+7)/8)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		counted := h.cfg.Uncounted == nil || !h.cfg.Uncounted(r)
-		if counted && !worksDuringStall(r.URL.Path) {
+		if !worksDuringStall(r.URL.Path) && !longpoll.Waits(r) {
 			select {
 			case busy <- struct{}{}:
 				defer func() { <-busy }()

@@ -32,8 +32,8 @@ func (m *userMonitor) snapshot() *[]User {
 
 // awaitChange blocks until snapshot differs from seen, or ctx is done.
 func (m *userMonitor) awaitChange(ctx context.Context, seen *[]User) error {
-	_, err := m.waits.Do(ctx, seen, nil, longpoll.Work[struct{}]{
-		Wait: func(ctx context.Context, _ *longpoll.Group) error {
+	_, err := m.waits.Do(ctx, seen, longpoll.Work[struct{}]{
+		Wait: func(ctx context.Context) error {
 			for {
 				if err := retry.Sleep(ctx, userCheckInterval); err != nil || m.snapshot() != seen {
 					return err

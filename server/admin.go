@@ -145,7 +145,7 @@ func (s *Server) adminConfig() admin.Config {
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
-		Connections: adminConnections(), Uncounted: s.admin.needsNoSlot,
+		Connections: adminConnections(),
 		Public: func(next http.Handler) http.Handler {
 			return api.limits.Throttle(s.admin.limitWaiting(next))
 		},
@@ -204,7 +204,8 @@ func (s *Server) serveAdmin(h http.Handler) {
 		tlsConfig = s.adminAuth.certs.Config()
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
-	web.Handler = l.limitKeepAlive(h)
+	web.Handler = l.limitKeepAlive(h, s.admin.waiting)
+	web.ConnState = l.trackIdle
 	s.admin.accepting.Store(l)
 	s.work.Go(func() {
 		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {

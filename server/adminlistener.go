@@ -2,6 +2,7 @@ package server
 
 import (
 	"bufio"
+	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -49,6 +50,10 @@ type adminListener struct {
 	ctx      context.Context
 	cancel   context.CancelFunc // called by Close
 	work     sync.WaitGroup
+
+	mu     sync.Mutex
+	idle   list.List                  // the idle *limitedConn with a place, oldest first; guarded by mu
+	idleAt map[net.Conn]*list.Element // guarded by mu
 }
 
 func newAdminListener(
@@ -56,7 +61,7 @@ func newAdminListener(
 ) *adminListener {
 	a := &adminListener{
 		Listener: l, config: config, monitor: monitor, log: log, accepted: make(chan net.Conn),
-		slots: make(chan struct{}, maxConns),
+		slots: make(chan struct{}, maxConns), idleAt: make(map[net.Conn]*list.Element),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.useTurns(turns.NewNode())
@@ -122,13 +127,46 @@ func (a *adminListener) connOf(r *http.Request) *limitedConn {
 	return c
 }
 
-// limitKeepAlive closes a connection after its response if it has a slot, and more than three
-// eighths of the slots were in use when its request arrived. That bounds the idle connections.
+// trackIdle implements http.Server.ConnState.
+func (a *adminListener) trackIdle(conn net.Conn, state http.ConnState) {
+	found, _ := a.conns.Load(conn.LocalAddr())
+	c, open := found.(*limitedConn)
+	idle := state == http.StateIdle && open && c.hasPlace()
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if idle {
+		a.idleAt[conn] = a.idle.PushBack(c)
+	} else if e := a.idleAt[conn]; e != nil {
+		a.idle.Remove(e) // does nothing after closeIdle
+		delete(a.idleAt, conn)
+	}
+}
+
+// closeIdle frees the place of the connection that has been idle longest, and reports whether there
+// was one.
+func (a *adminListener) closeIdle() bool {
+	var c *limitedConn
+	a.mu.Lock()
+	if e := a.idle.Front(); e != nil {
+		c, _ = a.idle.Remove(e).(*limitedConn)
+	}
+	a.mu.Unlock()
+	if c != nil {
+		c.Close()
+	}
+	return c != nil
+}
+
+// limitKeepAlive closes a connection without a place after its response, if such connections used
+// more than three eighths of the slots when its request arrived. That bounds the idle connections.
+// Waiters take at most half of the slots, so an eighth remains for probes and commands.
 //
 // The response announces the close, because closing an idle connection can fail a client's request.
-func (a *adminListener) limitKeepAlive(next http.Handler) http.Handler {
+func (a *adminListener) limitKeepAlive(next http.Handler, waiting *waiters) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c := a.connOf(r); c != nil && !c.hasPlace() && len(a.slots) > cap(a.slots)*3/8 {
+		crowded := len(a.slots)-int(waiting.inSlots.Load()) > cap(a.slots)*3/8
+		if c := a.connOf(r); crowded && c != nil && !c.hasPlace() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)
@@ -201,40 +239,46 @@ func (a *adminListener) Close() error {
 // wait waits for the goroutines of a closed listener.
 func (a *adminListener) wait() { a.work.Wait() }
 
-// limitedConn is a connection that holds either a slot of its listener or a place among the
-// waiters, until it is closed.
+// limitedConn is a connection that holds either a slot of its listener or a place with a
+// descriptor, until it is closed. With a place that has no descriptor, it keeps its slot.
 type limitedConn struct {
 	*net.TCPConn
 	listener *adminListener
 
 	mu      sync.Mutex
-	release func() // frees its place; nil while it has a slot; guarded by mu
-	closed  bool   // guarded by mu
+	waiters *waiters // set with place; guarded by mu
+	place   *place   // nil before its first waiting request; guarded by mu
+	closed  bool     // guarded by mu
 }
 
-// takePlace exchanges the connection's slot for a place, unless it already has one.
+// takePlace takes a place for the connection, unless it already has one.
 func (c *limitedConn) takePlace(w *waiters, r *http.Request) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.closed:
 		return net.ErrClosed
-	case c.release != nil:
+	case c.place != nil:
 		return nil
 	}
-	release, err := w.acquire(r)
+	p, err := w.acquire(r)
+	for err != nil && c.listener.closeIdle() { // locks only connections that already have a place
+		p, err = w.acquire(r)
+	}
 	if err != nil {
 		return err
 	}
-	c.release = release
-	<-c.listener.slots
+	c.waiters, c.place = w, p
+	if p.hasDescriptor {
+		<-c.listener.slots
+	}
 	return nil
 }
 
 func (c *limitedConn) hasPlace() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.release != nil
+	return c.place != nil
 }
 
 func (c *limitedConn) Close() error {
@@ -244,14 +288,16 @@ func (c *limitedConn) Close() error {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case c.closed:
-	case c.release != nil:
-		c.release()
-	default:
-		<-c.listener.slots
+	if c.closed {
+		return err
 	}
 	c.closed = true
+	if c.place != nil {
+		c.waiters.release(c.place)
+	}
+	if c.place == nil || !c.place.hasDescriptor {
+		<-c.listener.slots
+	}
 	return err
 }
 

@@ -1,16 +1,18 @@
 package server
 
+import "github.com/strata-coord/strata/internal/api/longpoll"
+
 // The open file limit is divided as follows. The example has 16,384 files.
 //
-//	ZooKeeper connections and waiting HTTP connections, in one budget   13,539
-//	  of which ZooKeeper's may take                                      12,743
-//	  and the waiting ones                                               11,151
-//	Second descriptors of slow ZooKeeper clients, beyond that budget        796
+//	ZooKeeper connections and waiting HTTP connections, in one budget   12,743
+//	  of which the waiting ones may take                                 10,000
+//	Second descriptors of slow ZooKeeper clients                          1,592
 //	Agents                                                                1,024
-//	Other HTTP connections, such as probes and renewals                     256
+//	Slots of the admin listener, as for probes and renewals                 256
 //	The Raft log, snapshots and peers                                       769
 //
-// Neither kind of client may take the whole budget, so the remainder is the other kind's reserve.
+// ZooKeeper connections may take the whole budget. Waiting connections then use up to half of the
+// slots. Below 4,096 files, the parts exceed the limit, because the number of slots has a minimum.
 
 const (
 	// minReservedFiles is the minimum number of file descriptors that are reserved for the Raft log,
@@ -19,6 +21,8 @@ const (
 	minReservedFiles = 160
 	// assumedFiles sizes the admin listener on platforms without an open file limit.
 	assumedFiles = 16_384
+	// An open file limit of at least manyFiles allows at least manyWaiters waiting connections.
+	manyFiles, manyWaiters = 16_000, 10_000
 )
 
 // maxClientsFor returns the number of client connections that fit into an open file limit. It
@@ -29,26 +33,20 @@ func maxClientsFor(files uint64) int {
 	return int(max((files-kept)*8/9, 1))
 }
 
-// sharedFilesFor returns the budget that ZooKeeper connections share with waiting HTTP connections.
-// It includes half of the descriptors for slow clients; see zkcompat.Config.Descriptors.
-func sharedFilesFor(files uint64) int {
-	clients := maxClientsFor(files)
-	return clients + clients/16
-}
-
-// maxWaitingFor returns the part of the shared budget that waiting HTTP connections may take.
+// maxWaitingFor returns the part of maxClientsFor that waiting HTTP connections may take.
 func maxWaitingFor(files uint64) int {
-	clients := maxClientsFor(files)
-	return clients - clients/8
+	half := maxClientsFor(files) / 2
+	if files < manyFiles {
+		return half
+	}
+	return min(max(half, manyWaiters), longpoll.DefaultLimit)
 }
 
 // maxAgentsFor returns a member's agent limit: half of the reserved file descriptors.
 func maxAgentsFor(files uint64) int { return int(min(max(files/16, 1), 10_000)) }
 
-// adminConnectionsFor returns the limit of the admin listener's connections that have never waited.
-func adminConnectionsFor(files uint64) int {
-	return int(max(min(max(files/64, 256), files/16, 1024), 16))
-}
+// adminConnectionsFor returns the number of the admin listener's slots.
+func adminConnectionsFor(files uint64) int { return int(min(max(files/64, 256), 1024)) }
 
 func adminConnections() int {
 	files, _ := openFiles()

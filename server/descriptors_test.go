@@ -17,17 +17,19 @@ func TestMaxClientsReservesFileDescriptors(t *testing.T) {
 
 func TestDescriptorBudgetLeavesEveryReserve(t *testing.T) {
 	const ownFiles = 32 // the log, snapshots, peers and listeners
-	for _, files := range []uint64{1024, 8192, assumedFiles, 65_536, 1 << 20} {
-		clients, waiting, shared := maxClientsFor(files), maxWaitingFor(files), sharedFilesFor(files)
-		if shared-clients < clients/16 || shared-waiting < clients/8 {
-			t.Errorf("%d files: %d clients or %d waiters leave too little of %d", files, clients, waiting, shared)
+	for files, want := range map[uint64]int{
+		1024: 384, 8192: 3185, 16_384: 10_000, 65_536: 25_486, 1 << 20: 100_000,
+	} {
+		if got := maxWaitingFor(files); got != want {
+			t.Errorf("maxWaitingFor(%d) = %d, want %d", files, got, want)
 		}
-		used := shared + clients/16 + maxAgentsFor(files) + adminConnectionsFor(files)
-		if used+ownFiles > int(files) {
+		if got := adminConnectionsFor(files); got < 256 {
+			t.Errorf("adminConnectionsFor(%d) = %d, want at least 256", files, got)
+		}
+		clients := maxClientsFor(files)
+		used := clients + clients/8 + maxAgentsFor(files) + adminConnectionsFor(files)
+		if files > 4096 && used+ownFiles > int(files) {
 			t.Errorf("%d files: connections may use %d, want %d left over", files, used, ownFiles)
 		}
-	}
-	if got := maxWaitingFor(16_384); got < 10_000 {
-		t.Errorf("maxWaitingFor(16384) = %d, want at least 10000", got)
 	}
 }

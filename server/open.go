@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/fdbudget"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
@@ -282,10 +283,10 @@ func (s *Server) serveZK(c zkcompat.Config) error {
 	c.Traffic, c.Gate = s.api.requests.Sink, s.api.limits.Gate
 	c.MaxFrame, c.MaxPerAddress = int(zk.MaxFrame), zk.MaxPerAddress
 	c.MaxConnections, c.MaxMemory = s.maxConnections(), int(zk.ClientMemory)
-	if _, known := openFiles(); known {
-		c.Descriptors = s.admin.waiting.descriptors
-	}
 	s.zkAuth.apply(&c, s.zkTLSListener)
+	if _, known := openFiles(); known {
+		c.Listen = fdbudget.Listener{Listener: c.Listen, Budget: s.admin.waiting.descriptors}
+	}
 	clients, err := zkcompat.Listen(c)
 	if err != nil {
 		return fmt.Errorf("serve ZooKeeper clients: %w", err)

@@ -6,13 +6,13 @@ import (
 	"net/http"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/sys/memlimit"
-	"github.com/strata-coord/strata/server/internal/httpapi"
 )
 
 const (
@@ -26,25 +26,40 @@ const (
 
 // waiters limits the HTTP requests that wait: long polls, event streams and lock requests.
 //
-// With its first such request, a connection gives up its slot in the admin listener, and takes a
-// place here until it closes. The slots therefore remain for probes, renewals and commands, and a
-// client keeps its place between two polls. A request that finds no place is refused, and its
-// connection is closed. The listener speaks only HTTP/1, so a connection has one request at a time.
-// In an application's own HTTP server, which may use HTTP/2, each request takes a place instead.
+// With its first such request, a connection takes a place here, and exchanges its slot in the admin
+// listener for a descriptor from the shared budget. The slots therefore remain for probes, renewals
+// and commands. The connection keeps its place between two polls, unless a request finds no free
+// one: the listener then closes the connection that has been idle longest. If none is idle, the
+// request is refused, and its connection is closed.
+//
+// A minimum of places is available regardless of memory and of ZooKeeper connections. If such a
+// place gets no descriptor, its connection keeps the slot.
+//
+// The listener speaks only HTTP/1, so a connection has one request at a time. In an application's
+// own HTTP server, which may use HTTP/2, each request takes a place instead.
 type waiters struct {
-	descriptors *semaphore.Weighted // shared with the ZooKeeper listeners
-	max         int                 // the places that the open file limit allows
+	descriptors    *semaphore.Weighted // shared with the ZooKeeper listeners
+	maxDescriptors int
+	minPlaces      int
 
 	mu       sync.Mutex
-	count    int   // the places in use; guarded by mu
-	bytes    int64 // their memory; guarded by mu
-	maxBytes int64 // guarded by mu
+	count    int          // the places in use; guarded by mu
+	inSlots  atomic.Int64 // those without a descriptor; written under mu
+	bytes    int64        // their memory; guarded by mu
+	maxBytes int64        // guarded by mu
+}
+
+// place is the permission for a request or a connection to wait.
+type place struct {
+	bytes         int64
+	hasDescriptor bool
 }
 
 func newWaiters(files uint64) *waiters {
 	w := &waiters{
-		descriptors: semaphore.NewWeighted(int64(sharedFilesFor(files))),
-		max:         maxWaitingFor(files), maxBytes: math.MaxInt64,
+		descriptors:    semaphore.NewWeighted(int64(maxClientsFor(files))),
+		maxDescriptors: maxWaitingFor(files), minPlaces: adminConnectionsFor(files) / 2,
+		maxBytes: math.MaxInt64,
 	}
 	w.fitMemory(memlimit.Detect())
 	w.fitMemory(debug.SetMemoryLimit(-1)) // reads the runtime's limit, which --memory-limit sets
@@ -61,49 +76,55 @@ func (w *waiters) fitMemory(limit int64) {
 }
 
 // acquire takes a place for r, or fails immediately.
-func (w *waiters) acquire(r *http.Request) (release func(), _ error) {
-	size := int64(waiterBytes)
+func (w *waiters) acquire(r *http.Request) (*place, error) {
+	p := &place{bytes: waiterBytes}
 	if r.TLS != nil {
-		size *= 2
+		p.bytes *= 2
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var remedy string
+	guaranteed := w.count < w.minPlaces
+	if !guaranteed && w.bytes+p.bytes > w.maxBytes {
+		return nil, w.refuse("raise the memory limit")
+	}
+	p.hasDescriptor = w.count-int(w.inSlots.Load()) < w.maxDescriptors && w.descriptors.TryAcquire(1)
 	switch {
-	case w.bytes+size > w.maxBytes:
-		remedy = "raise the memory limit"
+	case p.hasDescriptor:
+	case guaranteed:
+		w.inSlots.Add(1)
 	case w.count >= longpoll.DefaultLimit:
-		remedy = "add members"
-	case w.count >= w.max || !w.descriptors.TryAcquire(1):
-		remedy = "raise the open file limit (ulimit -n, or LimitNOFILE in systemd)"
+		return nil, w.refuse("add members")
+	default:
+		return nil, w.refuse("raise the open file limit (ulimit -n, or LimitNOFILE in systemd)")
 	}
-	if remedy != "" {
-		return nil, fmt.Errorf("this server has reached its limit of %d long polls, streams and lock requests: use another member, run an agent on each host, or %s",
-			w.count, remedy)
-	}
-
 	w.count++
-	w.bytes += size
-	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.count--
-		w.bytes -= size
-		w.descriptors.Release(1)
-	}, nil
+	w.bytes += p.bytes
+	return p, nil
 }
 
-// needsNoSlot implements admin.Config.Uncounted.
-func (a *adminFrontend) needsNoSlot(r *http.Request) bool {
-	c := a.accepting.Load().connOf(r)
-	return c != nil && c.hasPlace() || httpapi.Waits(r)
+// refuse returns the error for a request without a place. The caller must hold w.mu.
+func (w *waiters) refuse(remedy string) error {
+	return fmt.Errorf("this server has reached its limit of %d long polls, streams and lock requests: use another member, run an agent on each host, or %s",
+		w.count, remedy)
+}
+
+func (w *waiters) release(p *place) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.count--
+	w.bytes -= p.bytes
+	if p.hasDescriptor {
+		w.descriptors.Release(1)
+	} else {
+		w.inSlots.Add(-1)
+	}
 }
 
 // limitWaiting is middleware that applies the limit of waiters. It must run after authorization, so
 // that a caller without permission takes no place.
 func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !httpapi.Waits(r) {
+		if !longpoll.Waits(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -113,14 +134,14 @@ func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
 				httpjson.Error(w, err)
 				return
 			}
-			w.Header().Del("Connection") // limitKeepAlive applies only to connections with a slot
+			w.Header().Del("Connection") // limitKeepAlive applies only to connections without a place
 		} else {
-			release, err := a.waiting.acquire(r)
+			p, err := a.waiting.acquire(r)
 			if err != nil {
 				httpjson.Error(w, err)
 				return
 			}
-			defer release()
+			defer a.waiting.release(p)
 		}
 		next.ServeHTTP(w, r)
 	})

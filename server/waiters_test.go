@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/server/internal/httpapi"
 )
 
 // adminClient sends HTTP/1 requests over one connection.
@@ -104,7 +104,6 @@ func TestWaitersKeepTheirConnectionsAndLockNoOneOut(t *testing.T) {
 			t.Fatal("the response to a poll closes its connection, want it kept")
 		}
 	}
-	expectOthersServed()
 
 	for _, c := range pollers {
 		c.send("GET", poll+"1", "").expect(200)
@@ -112,7 +111,7 @@ func TestWaitersKeepTheirConnectionsAndLockNoOneOut(t *testing.T) {
 	}
 	polltest.Until(t, "all descriptors are returned", time.Millisecond, time.Minute, func() bool {
 		files, _ := openFiles()
-		return waiting.descriptors.TryAcquire(int64(sharedFilesFor(files)))
+		return waiting.descriptors.TryAcquire(int64(maxClientsFor(files)))
 	})
 }
 
@@ -123,13 +122,24 @@ func TestWaitersShareDescriptorsWithZooKeeperClients(t *testing.T) {
 		t.Skip("this platform has no open file limit")
 	}
 	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0", ZKListen: "127.0.0.1:0"})
-	srv.admin.waiting.descriptors.TryAcquire(int64(sharedFilesFor(files) - 1))
+	waiting := srv.admin.waiting
+	waiting.descriptors.TryAcquire(int64(maxClientsFor(files) - 1))
 	zk := dialAdmin(t, srv.Addrs().ZK)
 	polltest.Until(t, "the client is connected", time.Millisecond, time.Minute, func() bool {
 		return srv.status().Connections == 1
 	})
 
 	const poll = "/v1/services/api?index=0"
+	streams := make([]adminClient, waiting.minPlaces)
+	for i := range streams {
+		streams[i] = newAdminClient(t, srv).send("GET", "/v1/services/api", "", "Accept: text/event-stream")
+	}
+	polltest.Until(t, "the guaranteed streams are open", time.Millisecond, time.Minute, func() bool {
+		return waiting.inUse() == len(streams)
+	})
+	if _, closes := newAdminClient(t, srv).send("GET", "/healthz", "").expect(200); closes {
+		t.Error("the response closes its connection, although none is idle")
+	}
 	if body, _ := newAdminClient(t, srv).send("GET", poll, "").expect(503); !strings.Contains(body, "ulimit") {
 		t.Errorf("refusal = %q, want the open file limit as its remedy", body)
 	}
@@ -138,46 +148,96 @@ func TestWaitersShareDescriptorsWithZooKeeperClients(t *testing.T) {
 		return srv.status().Connections == 0
 	})
 	newAdminClient(t, srv).send("GET", poll, "").expect(200)
+
+	for _, c := range streams {
+		c.Close()
+	}
+	polltest.Until(t, "the streams return their slots", time.Millisecond, time.Minute, func() bool {
+		return waiting.inSlots.Load() == 0 && len(srv.admin.accepting.Load().slots) == 1 // the probe's
+	})
+}
+
+func TestIdleConnectionYieldsItsPlace(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	srv.admin.waiting.fitMemory(1)
+	const poll = "/v1/services/api?index=0"
+	clients := make([]adminClient, srv.admin.waiting.minPlaces+10)
+	for i := range clients {
+		clients[i] = newAdminClient(t, srv).send("GET", poll, "")
+		clients[i].expect(200)
+	}
+	var closed int
+	for _, c := range clients {
+		fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		if _, err := c.responses.Peek(1); err != nil {
+			closed++
+		}
+	}
+	if closed != 10 {
+		t.Errorf("closed connections = %d, want 10", closed)
+	}
+}
+
+func TestOrdinaryRequestIsCountedAfterPollOnItsConnection(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)),
+		Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
+	for range adminConnections() {
+		c := newAdminClient(t, srv).send("GET", "/v1/services/api?index=0", "")
+		c.expect(200)
+		fmt.Fprint(c, "PUT /v1/config/value?path=/config/a HTTP/1.1\r\nHost: localhost\r\n"+
+			"Content-Length: 1\r\nExpect: 100-continue\r\n\r\n")
+		status, err := c.responses.ReadString('\n')
+		mustDo(t, "read the status", err)
+		if strings.Contains(status, "503") {
+			return
+		}
+	}
+	t.Errorf("%d writes are in flight, want a refusal", adminConnections())
 }
 
 func TestMemoryLimitCapsWaiters(t *testing.T) {
 	t.Parallel()
 	cfg := memberConfig(t)
-	cfg.MemoryLimit = 64 << 20
+	cfg.MemoryLimit = 768 << 20
 	w := start(t, openNode(t, cfg), Config{AdminListen: "127.0.0.1:0"}).admin.waiting
 	for _, c := range []struct {
 		url    string
+		limit  int64
 		places int
-	}{{"http://localhost/", 128}, {"https://localhost/", 64}} {
-		releases, err := fillWaiters(w, c.url)
-		if len(releases) != c.places || !strings.Contains(err.Error(), "raise the memory limit") {
-			t.Errorf("places for %s = %d, then %v, want %d and the memory limit", c.url, len(releases), err, c.places)
+	}{{"http://localhost/", 0, 1536}, {"https://localhost/", 0, 768}, {"https://localhost/", 1, w.minPlaces}} {
+		w.fitMemory(c.limit)
+		places, err := fillWaiters(w, c.url)
+		if len(places) != c.places || !strings.Contains(err.Error(), "raise the memory limit") {
+			t.Errorf("places for %s = %d, then %v, want %d and the memory limit", c.url, len(places), err, c.places)
 		}
-		for _, release := range releases {
-			release()
+		for _, p := range places {
+			w.release(p)
 		}
 	}
 }
 
-func fillWaiters(w *waiters, url string) (releases []func(), refusal error) {
+func fillWaiters(w *waiters, url string) (places []*place, refusal error) {
 	for r := httptest.NewRequest("GET", url, nil); ; {
-		release, err := w.acquire(r)
+		p, err := w.acquire(r)
 		if err != nil {
-			return releases, err
+			return places, err
 		}
-		releases = append(releases, release)
+		places = append(places, p)
 	}
 }
 
-func TestWaitersLeaveDescriptorsForZooKeeperClients(t *testing.T) {
-	const files, places, reserve = 1024, 672, 144
-	w := newWaiters(files)
-	w.maxBytes = math.MaxInt64
-	if releases, err := fillWaiters(w, "/"); len(releases) != places {
-		t.Errorf("places = %d, then %v, want %d", len(releases), err, places)
-	}
-	if !w.descriptors.TryAcquire(reserve) {
-		t.Errorf("fewer than %d descriptors remain", reserve)
+func TestWaitersLeaveHalfOfDescriptorsForZooKeeperClients(t *testing.T) {
+	for _, c := range []struct{ files, places, reserve int }{{256, 128, 57}, {1024, 384, 384}} {
+		w := newWaiters(uint64(c.files))
+		w.maxBytes = math.MaxInt64
+		if places, err := fillWaiters(w, "/"); len(places) != c.places {
+			t.Errorf("%d files: places = %d, then %v, want %d", c.files, len(places), err, c.places)
+		}
+		if !w.descriptors.TryAcquire(int64(c.reserve)) {
+			t.Errorf("%d files: fewer than %d descriptors remain", c.files, c.reserve)
+		}
 	}
 }
 
@@ -200,7 +260,7 @@ func TestOnlyPollsStreamsAndLockRequestsWait(t *testing.T) {
 	} {
 		r := httptest.NewRequest(c.method, c.target, nil)
 		r.Header.Set("Accept", c.accept)
-		if got := httpapi.Waits(r); got != c.want {
+		if got := longpoll.Waits(r); got != c.want {
 			t.Errorf("Waits(%s %s, Accept %q) = %v, want %v", c.method, c.target, c.accept, got, c.want)
 		}
 	}

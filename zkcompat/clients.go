@@ -8,13 +8,16 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // clients tracks a server's open connections and enforces the connection limits.
 type clients struct {
-	srv *Server // constant
+	srv         *Server             // constant
+	descriptors *semaphore.Weighted // shared with other listeners, or nil; constant
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}     // guarded by mu
@@ -65,8 +68,8 @@ func (a *clients) close() (again bool) {
 	return again
 }
 
-// errFull indicates that the server has reached Config.MaxConnections, or that
-// Config.Descriptors is exhausted.
+// errFull indicates that the server has reached Config.MaxConnections, or that its shared budget of
+// file descriptors is exhausted.
 var errFull = errors.New("connection limit reached")
 
 // list returns the open connections.
@@ -99,7 +102,7 @@ func (a *clients) add(c *conn) error {
 	case o != nil && a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
 		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close some, or raise the limit", o.n,
 			c.remote)
-	case !a.takeDescriptor():
+	case a.descriptors != nil && !a.descriptors.TryAcquire(1):
 		return fmt.Errorf("%w: %d connections are open, and other clients use the remaining file descriptors: add members, or raise the open-file limit", errFull, len(a.conns))
 	case o == nil:
 		o = &origin{caller: []tiers.Identity{identity.Address(c.remote.String())}}
@@ -126,7 +129,9 @@ func (a *clients) remove(c *conn) {
 		return // the connection was replaced by a stream
 	}
 	delete(a.conns, c)
-	a.releaseDescriptor()
+	if a.descriptors != nil {
+		a.descriptors.Release(1)
+	}
 	if o := a.from[c.remote]; o.n == 1 {
 		delete(a.from, c.remote)
 	} else {
@@ -144,35 +149,15 @@ func (a *clients) secondFD() (release func(), err error) {
 		len(a.conns)+a.secondFDs >= maxConns+maxConns/secondFDShare+1 {
 		return nil, errTooSlow
 	}
-	if a.secondFDs >= a.ownSecondFDs() && !a.takeDescriptor() {
-		return nil, errTooSlow
-	}
 	a.secondFDs++
 	return func() {
 		a.mu.Lock()
-		defer a.mu.Unlock()
 		a.secondFDs--
-		if a.secondFDs >= a.ownSecondFDs() {
-			a.releaseDescriptor()
-		}
+		a.mu.Unlock()
 	}, nil
 }
 
 const secondFDShare = 8
-
-// ownSecondFDs returns how many duplicates do not come from Config.Descriptors, so that other
-// clients cannot take them.
-func (a *clients) ownSecondFDs() int { return a.srv.cfg.MaxConnections / secondFDShare / 2 }
-
-func (a *clients) takeDescriptor() bool {
-	return a.srv.cfg.Descriptors == nil || a.srv.cfg.Descriptors.TryAcquire(1)
-}
-
-func (a *clients) releaseDescriptor() {
-	if a.srv.cfg.Descriptors != nil {
-		a.srv.cfg.Descriptors.Release(1)
-	}
-}
 
 // replace registers c in place of old. It returns false if the server is closing.
 func (a *clients) replace(old, c *conn) bool {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/strata-coord/strata/internal/fdbudget"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -247,7 +248,9 @@ func TestConnectionsTakeAndReturnSharedDescriptors(t *testing.T) {
 	t.Parallel()
 	const budget = 3
 	shared := semaphore.NewWeighted(budget)
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Descriptors = shared })
+	ts := newTestServer(t, func(c *zkcompat.Config) {
+		c.Listen = fdbudget.Listener{Listener: c.Listen, Budget: shared}
+	})
 	shared.TryAcquire(1) // another listener's connection
 	a, b := ts.connect(), ts.connect()
 	ts.dial().expectClosed()

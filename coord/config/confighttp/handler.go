@@ -63,12 +63,19 @@ type Handler struct {
 	cfg     Config
 	mux     *http.ServeMux
 	waiting longpoll.Limit
-	polls   longpoll.Groups[pollKey, *recording]
+	turns   chan struct{} // semaphore; see takeTurn
+
+	// The steps of long polls; see request.
+	checks       longpoll.Groups[pollKey, bool]
+	waits, reads longpoll.Groups[pollKey, body]
 }
 
 // New returns a Handler that serves the configuration of cfg.Node.
 func New(cfg Config) *Handler {
-	h := &Handler{cfg: cfg, mux: http.NewServeMux(), waiting: make(longpoll.Limit, longpoll.DefaultLimit)}
+	h := &Handler{
+		cfg: cfg, mux: http.NewServeMux(),
+		waiting: make(longpoll.Limit, longpoll.DefaultLimit), turns: make(chan struct{}, maxTurns),
+	}
 	if cfg.Caller == nil {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
 	}
@@ -306,7 +313,7 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 }
 
 // queryParam returns a URL query parameter. Unlike r.FormValue, it never reads the request body.
-func queryParam(r *http.Request, key string) string { return r.URL.Query().Get(key) }
+func queryParam(r *http.Request, key string) string { return httpinput.Param(r, key) }
 
 // jsonHandler adapts f to an HTTP handler that applies the request timeout and sends f's result as
 // JSON.

@@ -14,19 +14,29 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// readCounter counts the reads of a tier, and can deny them.
+// readCounter counts the reads of a tier, and can delay or deny them.
 type readCounter struct {
 	tiers.Tier
 	reads  atomic.Int64
 	denies atomic.Bool
+	delay  atomic.Int64 // a time.Duration
+	active atomic.Int64 // the reads in their delay
 }
 
 func (c *readCounter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	c.reads.Add(1)
+	if delay := time.Duration(c.delay.Load()); delay > 0 {
+		c.active.Add(1)
+		defer c.active.Add(-1)
+		if err := retry.Sleep(ctx, delay); err != nil {
+			return tiers.View{}, err
+		}
+	}
 	if c.denies.Load() {
 		return tiers.View{}, tiers.ErrNoAuth
 	}
@@ -61,29 +71,26 @@ func (w stalledWriter) Write(b []byte) (int, error) {
 }
 
 func TestEqualPollsShareWatchAndReads(t *testing.T) {
-	const pollers, maxReads = 50, 10
+	const maxReads = 6
 	for _, route := range []string{"value", "values"} {
 		for name, c := range map[string]struct {
-			value  string // empty if the polls expire
-			shared bool
+			value   string // empty if the polls expire
+			pollers int
 		}{
-			"expiry": {"", true},
-			"change": {"new", true},
-			"large":  {strings.Repeat("\x00", 700_000), false}, // JSON needs six bytes for each
+			"expiry": {"", 50},
+			"change": {"new", 50},
+			"large":  {strings.Repeat("\x00", 700_000), 2}, // JSON needs six bytes for each
 		} {
 			t.Run(route+"/"+name, func(t *testing.T) {
 				faketime.Test(t, func(t *testing.T) {
 					f, counter, poll := newCountingFixture(t, route)
-					responses := make([]*httptest.ResponseRecorder, pollers)
-					if !c.shared {
-						responses = responses[:2]
-					}
+					responses := make([]*httptest.ResponseRecorder, c.pollers)
 					stalled := stalledWriter{httptest.NewRecorder(), t, make(chan struct{})}
 					defer close(stalled.resume)
 					go f.handler.ServeHTTP(stalled, httptest.NewRequest("GET", "/v1/config/"+poll, nil))
 					var polls sync.WaitGroup
 					for i := range responses {
-						<-time.After(time.Millisecond / 2)
+						<-time.After(time.Millisecond)
 						polls.Go(func() { responses[i] = f.send(http.MethodGet, poll, "") })
 					}
 					synctest.Wait()
@@ -91,13 +98,15 @@ func TestEqualPollsShareWatchAndReads(t *testing.T) {
 						t.Errorf("watches = %d, want 1", watches)
 					}
 
+					counter.reads.Store(0)
+					counter.delay.Store(int64(100 * time.Millisecond))
 					if c.value != "" {
 						tiers.Do(t.Context(), f.tree, tiers.Txn{Ops: []tiers.Op{
 							{Kind: tiers.OpSetData, Path: valuePath, Data: []byte(c.value), Version: tiers.AnyVersion},
 						}})
 					}
 					polls.Wait()
-					if reads := counter.reads.Load(); c.shared && reads > maxReads {
+					if reads := counter.reads.Load(); reads > maxReads {
 						t.Errorf("reads = %d, want at most %d", reads, maxReads)
 					}
 					want := f.send(http.MethodGet, route+"?", "")
@@ -123,6 +132,62 @@ func TestPollThatJoinsOthersIsCheckedAgainstACL(t *testing.T) {
 		w := f.send(http.MethodGet, poll, "")
 		if took := time.Since(began); w.Code != http.StatusForbidden || took > time.Second {
 			t.Errorf("poll = %d after %v, want 403 within a second", w.Code, took)
+		}
+	})
+}
+
+func TestFailedCheckOfNewPollDoesNotAffectWaitingOnes(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, counter, poll := newCountingFixture(t, "value")
+		var polls sync.WaitGroup
+		defer polls.Wait()
+		polls.Go(func() {
+			if w := f.send(http.MethodGet, poll, ""); w.Code != http.StatusOK {
+				t.Errorf("earlier poll = %d %s, want 200", w.Code, w.Body)
+			}
+		})
+		synctest.Wait()
+		counter.delay.Store(int64(time.Hour))
+		if w := f.send(http.MethodGet, poll, ""); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("poll during the outage = %d %s, want 503", w.Code, w.Body)
+		}
+		counter.delay.Store(0)
+	})
+}
+
+func TestPollIgnoresErrorOfReadThatBeganBeforeIt(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, counter, poll := newCountingFixture(t, "value")
+		poll = strings.Replace(poll, "wait=10s", "wait=40s", 1)
+		go f.send(http.MethodGet, poll, "")
+		synctest.Wait()
+		counter.delay.Store(int64(time.Hour))
+		<-time.After(31 * time.Second) // the periodic check is in flight, and will time out
+		counter.delay.Store(0)
+		began := time.Now()
+		w := f.send(http.MethodGet, poll, "")
+		if took := time.Since(began); w.Code != http.StatusOK || took != 40*time.Second {
+			t.Errorf("poll = %d %s after %v, want 200 after 40s", w.Code, w.Body, took)
+		}
+	})
+}
+
+func TestDifferentPollsTakeTurnsButStalledReadsBlockNone(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const pollers, turns = 300, 256
+		f, counter, _ := newCountingFixture(t, "value")
+		counter.delay.Store(int64(time.Hour))
+		var polls sync.WaitGroup
+		defer polls.Wait()
+		for i := range pollers {
+			polls.Go(func() { f.send(http.MethodGet, fmt.Sprint("value?index=", i), "") })
+		}
+		for _, want := range []int64{turns, pollers} {
+			synctest.Wait()
+			if got := counter.active.Load(); got != want {
+				t.Errorf("reads in flight = %d, want %d", got, want)
+			}
+			<-time.After(time.Second)
 		}
 	})
 }

@@ -24,13 +24,16 @@ const (
 
 // value serves GET /v1/config/value as a plain read or a long poll.
 func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
-	h.serveWhenDue(w, r, tiers.ScopePersistent, h.isCurrent, h.serveValue)
-}
+	q, err := h.newRequest(r, tiers.ScopePersistent)
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	q.isCurrent = h.isCurrent
+	q.prepare = func(ctx context.Context) (body, error) { return h.prepareValue(ctx, r, q.key.path) }
 
-func (h *Handler) serveValue(w http.ResponseWriter, r *http.Request) {
-	var err error
 	for range maxValueReads {
-		err = h.sendValue(w, r)
+		err = q.respond(w, r)
 		replaced := errors.Is(err, tiers.ErrNoRevision) && queryParam(r, "version") == ""
 		if !replaced {
 			break
@@ -41,30 +44,25 @@ func (h *Handler) serveValue(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sendValue streams the JSON of [ValueOf]. If it returns an error, it has sent nothing.
-func (h *Handler) sendValue(w http.ResponseWriter, r *http.Request) error {
-	v, err := h.openRequested(r)
+// prepareValue prepares the JSON of [ValueOf].
+func (h *Handler) prepareValue(ctx context.Context, r *http.Request, path string) (body, error) {
+	v, err := h.openRequested(ctx, r, path)
 	if err != nil {
-		return err
+		return body{}, err
 	}
 	if v.revision.Deleted {
-		httpjson.Write(w, v.metadata())
-		return nil
+		text, err := json.Marshal(v.metadata())
+		return encodedBody(append(text, '\n')), err
 	}
-
-	// The transfer takes as long as the client needs, so the timeout does not apply to it.
-	body, err := v.jsonBody(r.Context(), v.metadata(), "\n")
-	if err != nil {
-		return err
-	}
-	return httpjson.Stream(w, r, body)
+	return v.jsonBody(ctx, v.metadata(), "\n")
 }
 
 // openRequested returns the version that r selects.
-func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+func (h *Handler) openRequested(
+	ctx context.Context, r *http.Request, path string,
+) (v storedVersion, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	path := queryParam(r, "path")
 	if queryParam(r, "version") != "" {
 		number, err := h.versionParam(ctx, r, path, "version", 0)
 		if err != nil {
@@ -86,9 +84,7 @@ func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
 // jsonBody prepares a JSON object with the fields of the struct metadata and the data of v,
 // followed by end. Its length and the name of its last field depend on all of the data, so text is
 // read twice. For other data, the first pass ends at the first invalid byte.
-func (v *storedVersion) jsonBody(
-	ctx context.Context, metadata any, end string,
-) (httpjson.Body, error) {
+func (v *storedVersion) jsonBody(ctx context.Context, metadata any, end string) (body, error) {
 	field, encode := "value", v.encodeText
 	var size byteCounter
 	err := whileProgressing(ctx, v.path, func(ctx context.Context) error {
@@ -98,19 +94,18 @@ func (v *storedVersion) jsonBody(
 		field, encode = "value_base64", v.encodeBase64
 		size = byteCounter(base64.StdEncoding.EncodedLen(v.revision.Size))
 	} else if err != nil {
-		return httpjson.Body{}, err
+		return body{}, err
 	}
 
 	fields, err := json.Marshal(metadata)
 	if err != nil {
-		return httpjson.Body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
+		return body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
 	}
 	prefix := fmt.Appendf(fields[:len(fields)-len("}")], `,%q:"`, field)
 	suffix := `"}` + end
-	return httpjson.Body{
-		ContentType: "application/json",
-		Size:        int64(len(prefix)+len(suffix)) + int64(size),
-		Write: func(w io.Writer) error {
+	return body{
+		size: int64(len(prefix)+len(suffix)) + int64(size),
+		write: func(ctx context.Context, w io.Writer) error {
 			out := &prefixWriter{w: w, prefix: prefix}
 			if err := encode(ctx, out); err != nil {
 				return err

@@ -43,29 +43,31 @@ type listing struct {
 
 // values serves GET /v1/config/values as a plain read or a long poll.
 func (h *Handler) values(w http.ResponseWriter, r *http.Request) {
-	prefix := queryParam(r, "path")
-	if err := h.checkPrefix(prefix); err != nil {
+	if err := h.serveListing(w, r, queryParam(r, "path")); err != nil {
 		httpjson.Error(w, err)
-		return
 	}
-	h.serveWhenDue(w, r, tiers.ScopeRecursive, h.isListingCurrent, func(w http.ResponseWriter, r *http.Request) {
-		if err := h.serveListing(w, r, prefix); err != nil {
-			httpjson.Error(w, err)
-		}
-	})
 }
 
-// serveListing sends the values below a valid prefix. If it returns an error, it has sent nothing.
+// serveListing sends the values below a prefix. If it returns an error, it has sent nothing.
 func (h *Handler) serveListing(w http.ResponseWriter, r *http.Request, prefix string) error {
-	for range maxValueReads {
-		l, err := h.readListing(r.Context(), prefix)
+	if err := h.checkPrefix(prefix); err != nil {
+		return err
+	}
+	q, err := h.newRequest(r, tiers.ScopeRecursive)
+	if err != nil {
+		return err
+	}
+	q.isCurrent = h.isListingCurrent
+	q.prepare = func(ctx context.Context) (body, error) {
+		l, err := h.readListing(ctx, prefix)
 		if err != nil {
-			return err
+			return body{}, err
 		}
-		body, err := l.jsonBody(r.Context())
-		if err == nil {
-			err = httpjson.Stream(w, r, body)
-		}
+		return l.jsonBody(ctx)
+	}
+
+	for range maxValueReads {
+		err := q.respond(w, r)
 		if replaced := errors.Is(err, tiers.ErrNoRevision); !replaced {
 			return err
 		}
@@ -199,14 +201,14 @@ func (l *listing) index() uint64 {
 }
 
 // jsonBody prepares the response, which holds only a few chunks of a large value at a time.
-func (l *listing) jsonBody(ctx context.Context) (httpjson.Body, error) {
+func (l *listing) jsonBody(ctx context.Context) (body, error) {
 	fields, err := json.Marshal(struct {
 		Path        string `json:"path"`
 		Index       uint64 `json:"index"`
 		StalenessMS int64  `json:"staleness_ms,omitempty"`
 	}{l.prefix, l.index(), stalenessMS(l.staleness)})
 	if err != nil {
-		return httpjson.Body{}, fmt.Errorf("encode the values below %s: %w", l.prefix, err)
+		return body{}, fmt.Errorf("encode the values below %s: %w", l.prefix, err)
 	}
 	head := append(fields[:len(fields)-len("}")], ",\"values\":[\n"...)
 	const tail = "]}\n"
@@ -214,7 +216,7 @@ func (l *listing) jsonBody(ctx context.Context) (httpjson.Body, error) {
 	// A small value is encoded twice, so that the response needs no memory for its encoding.
 	var entry []byte
 	size := int64(len(head) + len(tail))
-	streamed := make(map[int]httpjson.Body)
+	streamed := make(map[int]body)
 	for i := range l.values {
 		if v := &l.values[i]; v.isSmall() {
 			entry = v.appendEntry(entry[:0], l.separator(i))
@@ -222,17 +224,17 @@ func (l *listing) jsonBody(ctx context.Context) (httpjson.Body, error) {
 			continue
 		}
 		if streamed[i], err = l.values[i].jsonEntry(ctx, l.separator(i)); err != nil {
-			return httpjson.Body{}, err
+			return body{}, err
 		}
-		size += streamed[i].Size
+		size += streamed[i].size
 	}
 
-	return httpjson.Body{ContentType: "application/json", Size: size, Write: func(w io.Writer) error {
+	return body{size: size, write: func(ctx context.Context, w io.Writer) error {
 		out := bufio.NewWriterSize(&prefixWriter{w: w, prefix: head}, int(min(size, listingBufferSize)))
 		for i := range l.values {
 			var err error
-			if body, ok := streamed[i]; ok {
-				err = body.Write(out)
+			if b, ok := streamed[i]; ok {
+				err = b.write(ctx, out)
 			} else {
 				_, err = out.Write(l.values[i].appendEntry(out.AvailableBuffer(), l.separator(i)))
 			}
@@ -286,14 +288,14 @@ func appendQuoted(b, text []byte) []byte {
 }
 
 // jsonEntry prepares v as an element of a listing, followed by end.
-func (v *storedVersion) jsonEntry(ctx context.Context, end string) (httpjson.Body, error) {
+func (v *storedVersion) jsonEntry(ctx context.Context, end string) (body, error) {
 	// An offline agent may lack a chunk, and can report that only before the response starts.
 	if _, chunked := large.Size(v.path, v.raw); chunked {
 		err := whileProgressing(ctx, v.path, func(ctx context.Context) error {
 			return v.copyTo(ctx, io.Discard)
 		})
 		if err != nil {
-			return httpjson.Body{}, err
+			return body{}, err
 		}
 	}
 	return v.jsonBody(ctx, struct {

@@ -28,12 +28,12 @@ type Count struct {
 	Error     string `json:"error,omitempty"`
 }
 
-// listServices serves GET /v1/services. like=TEXT filters the names by a substring, and counts=true
-// adds a health summary of each service.
+// listServices serves GET /v1/services. below=PATH selects a subtree, like=TEXT filters the names by
+// a substring, and counts=true adds a health summary of each service.
 func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	names, err := h.directory.Names(ctx)
+	names, err := h.names(ctx, r.URL.Query().Get("below"))
 	if err != nil {
 		fail(w, err)
 		return

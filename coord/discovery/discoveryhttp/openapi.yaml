@@ -14,6 +14,13 @@ paths:
       summary: List services
       operationId: listServices
       parameters:
+        - name: below
+          in: query
+          description: >-
+            Return only the services at or below this path, which may be relative to /services. The
+            caller needs no permission above it.
+          schema: {type: string}
+          example: /services/red
         - name: like
           in: query
           description: Return only the services whose names contain this text.
@@ -48,6 +55,7 @@ paths:
                         index: {type: integer, format: int64, description: See the index property of the Service schema.}
                         error: {type: string, description: The error if the service could not be read.}
         "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
         "503": {$ref: "#/components/responses/Later"}
   /v1/services/{service}:
     parameters:
@@ -264,6 +272,13 @@ paths:
           schema:
             type: array
             items: {type: string}
+        - name: below
+          in: query
+          description: >-
+            Return only the instances of the services at or below this path, which may be relative to /services. The
+            caller needs no permission above it. It cannot be combined with service.
+          schema: {type: string}
+          example: /services/red
         - name: port
           in: query
           description: The name of the port to scrape. Instances without it are omitted.
@@ -297,6 +312,7 @@ paths:
                       type: object
                       additionalProperties: {type: string}
         "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
         "503": {$ref: "#/components/responses/Later"}
   /v1/openapi.yaml:
     get:

@@ -38,11 +38,15 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	}
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
+	if len(names) > 0 && q.Get("below") != "" {
+		fail(w, bad("service and below both select services: omit one of them"))
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 
 	if len(names) == 0 {
-		if names, err = h.directory.Names(ctx); err != nil {
+		if names, err = h.names(ctx, q.Get("below")); err != nil {
 			fail(w, err)
 			return
 		}

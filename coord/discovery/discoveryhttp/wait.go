@@ -92,8 +92,8 @@ func (h *Handler) poll(ctx context.Context, v view, watcher *discovery.Watcher, 
 	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
 	// The only errors are those of ctx, after which the response is due as well.
-	_, _ = h.polls.Do(ctx, pollKey{v.key(), x.Index}, nil, longpoll.Work[struct{}]{
-		Wait: func(ctx context.Context, _ *longpoll.Group) error {
+	_, _ = h.polls.Do(ctx, pollKey{v.key(), x.Index}, longpoll.Work[struct{}]{
+		Wait: func(ctx context.Context) error {
 			h.waitForChange(ctx, v, watcher, x.Index)
 			return nil
 		},

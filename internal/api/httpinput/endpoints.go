@@ -2,7 +2,6 @@ package httpinput
 
 import (
 	"maps"
-	"slices"
 	"strings"
 )
 
@@ -116,9 +115,9 @@ var endpoints = map[string]Input{
 	"PUT /v1/config/releases/{name}/resume":   {},
 	"PUT /v1/config/releases/{name}/rollback": {},
 
-	"GET /v1/services":           {single: "like", booleans: "counts"},
+	"GET /v1/services":           {single: "below like", booleans: "counts"},
 	"GET /v1/services/{service}": {single: longPoll, repeated: "meta", hints: serviceHints},
-	"GET /v1/http_sd":            {single: "port", repeated: "service meta", hints: serviceHints},
+	"GET /v1/http_sd":            {single: "below port", repeated: "service meta", hints: serviceHints},
 	"GET /v1/openapi.yaml":       {},
 
 	"DELETE /v1/services/{service}":            {},
@@ -135,4 +134,11 @@ var endpoints = map[string]Input{
 func Endpoints() map[string]Input { return maps.Clone(endpoints) }
 
 // lists reports whether name is in a list that is separated by spaces.
-func lists(names, name string) bool { return slices.Contains(strings.Fields(names), name) }
+func lists(names, name string) bool {
+	for listed := range strings.FieldsSeq(names) {
+		if listed == name {
+			return true
+		}
+	}
+	return false
+}

@@ -66,9 +66,24 @@ func guard(next http.HandlerFunc, check func(*http.Request) error) http.HandlerF
 	}
 }
 
+// Param returns r.URL.Query().Get(name), for a name without special characters. Unlike that, it
+// builds no map, which matters because several layers inspect each of thousands of long polls.
+func Param(r *http.Request, name string) string {
+	for pair := range strings.SplitSeq(r.URL.RawQuery, "&") {
+		key, value, _ := strings.Cut(pair, "=")
+		if key, _ = url.QueryUnescape(key); key != name || strings.Contains(pair, ";") {
+			continue
+		}
+		if value, err := url.QueryUnescape(value); err == nil {
+			return value
+		}
+	}
+	return ""
+}
+
 // Bool returns a boolean parameter, which [Guard] has validated.
 func Bool(r *http.Request, name string) bool {
-	on, _ := strconv.ParseBool(r.URL.Query().Get(name))
+	on, _ := strconv.ParseBool(Param(r, name))
 	return on
 }
 
@@ -94,7 +109,7 @@ func (in Input) check(r *http.Request) error {
 }
 
 func (in Input) checkParameter(name string, values []string) error {
-	if !slices.Contains(in.Parameters(), name) {
+	if !lists(in.single, name) && !lists(in.repeated, name) && !lists(in.booleans, name) {
 		if hint := in.hints[name]; hint != "" {
 			return fmt.Errorf("unknown parameter %q: %s; %s", name, hint, in.usage())
 		}
@@ -104,8 +119,10 @@ func (in Input) checkParameter(name string, values []string) error {
 		return fmt.Errorf("the parameter %s has different values: pass only one", name)
 	}
 	// An empty boolean is refused too: it is an unset variable, or a bare name that means true.
-	if _, err := strconv.ParseBool(values[0]); err != nil && lists(in.booleans, name) {
-		return fmt.Errorf("%s=%.64q: want true or false", name, values[0])
+	if lists(in.booleans, name) {
+		if _, err := strconv.ParseBool(values[0]); err != nil {
+			return fmt.Errorf("%s=%.64q: want true or false", name, values[0])
+		}
 	}
 	return nil
 }

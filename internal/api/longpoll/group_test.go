@@ -3,6 +3,7 @@ package longpoll
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -10,21 +11,20 @@ import (
 )
 
 type outcome struct {
-	read int // the number of the read, or 0 if there was none
-	err  error
+	read, members int
+	err           error
 }
 
-// fixture runs groups whose checks and reads block until the test ends them.
+// fixture runs groups whose waits and reads block until the test ends them.
 type fixture struct {
-	t       *testing.T
-	groups  Groups[string, int]
-	checks  chan error    // ends a check
-	changes chan struct{} // ends a wait, after a successful check
-	reads   chan int      // ends a read
+	t      *testing.T
+	groups Groups[string, outcome]
+	waits  chan error // ends a wait
+	reads  chan int   // ends a read
 }
 
 func newFixture(t *testing.T) *fixture {
-	return &fixture{t: t, checks: make(chan error), changes: make(chan struct{}), reads: make(chan int)}
+	return &fixture{t: t, waits: make(chan error), reads: make(chan int)}
 }
 
 func receive[T any](ctx context.Context, c <-chan T) (v T) {
@@ -35,28 +35,24 @@ func receive[T any](ctx context.Context, c <-chan T) (v T) {
 	return v
 }
 
-func (f *fixture) poll(ctx context.Context, expired <-chan struct{}) <-chan outcome {
+func (f *fixture) poll(ctx context.Context) <-chan outcome {
 	result := make(chan outcome, 1)
 	go func() {
-		read, err := f.groups.Do(ctx, "key", expired, Work[int]{
-			Wait: func(ctx context.Context, g *Group) error {
-				if err := g.Check(func() error { return receive(ctx, f.checks) }); err != nil {
-					return err
-				}
-				receive(ctx, f.changes)
-				return ctx.Err()
+		o, err := f.groups.Do(ctx, "key", Work[outcome]{
+			Wait: func(ctx context.Context) error { return receive(ctx, f.waits) },
+			Read: func(ctx context.Context, members int) (outcome, error) {
+				return outcome{read: receive(ctx, f.reads), members: members}, nil
 			},
-			Read: func(ctx context.Context) int { return receive(ctx, f.reads) },
 		})
-		result <- outcome{read, err}
+		o.err = err
+		result <- o
 	}()
 	synctest.Wait()
 	return result
 }
 
 func (f *fixture) wake() {
-	f.checks <- nil
-	f.changes <- struct{}{}
+	f.waits <- nil
 	synctest.Wait()
 }
 
@@ -67,20 +63,25 @@ func (f *fixture) expect(poll <-chan outcome, want outcome) {
 	}
 }
 
-func TestPollDoesNotJoinReadInFlight(t *testing.T) {
+func TestPollsThatArriveDuringReadShareNextOne(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		a, b := f.poll(t.Context(), nil), f.poll(t.Context(), nil)
+		a, b := f.poll(t.Context()), f.poll(t.Context())
 		f.wake()
-		late := f.poll(t.Context(), nil)
+		late := f.poll(t.Context())
+		f.wake()
+		later := f.poll(t.Context())
 		f.reads <- 1
-		f.expect(a, outcome{read: 1})
-		f.expect(b, outcome{read: 1})
-		if !f.groups.IsWaiting("key") {
-			t.Error("IsWaiting = false, want the late poll's group")
-		}
+		f.expect(a, outcome{read: 1, members: 2})
+		f.expect(b, outcome{read: 1, members: 2})
+		synctest.Wait()
+		last := f.poll(t.Context())
 		f.wake()
-		f.expect(late, outcome{}) // a single member reads for itself
+		f.reads <- 2
+		f.expect(late, outcome{read: 2, members: 2})
+		f.expect(later, outcome{read: 2, members: 2})
+		f.reads <- 3
+		f.expect(last, outcome{read: 3, members: 1})
 	})
 }
 
@@ -88,43 +89,41 @@ func TestGroupOutlivesItsFirstMemberAndEndsWithItsLast(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		first, b := f.poll(ctx, nil), f.poll(t.Context(), nil)
+		first, b := f.poll(ctx), f.poll(t.Context())
 		f.wake()
 		cancel()
 		f.expect(first, outcome{err: context.Canceled})
 		f.reads <- 1
-		f.expect(b, outcome{read: 1})
+		f.expect(b, outcome{read: 1, members: 2})
 
-		f.expect(f.poll(ctx, nil), outcome{err: context.Canceled})
-		if f.groups.IsWaiting("key") {
-			t.Error("IsWaiting = true after all members have left")
+		ctx, cancel = context.WithCancel(t.Context())
+		only := f.poll(ctx)
+		cancel()
+		f.expect(only, outcome{err: context.Canceled})
+		if n := len(f.groups.latest); n != 0 {
+			t.Errorf("groups = %d after all members have left, want 0", n)
 		}
 	})
 }
 
-func TestPollIgnoresErrorOfCheckThatBeganBeforeIt(t *testing.T) {
+func TestFailedWaitSkipsRead(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		f := newFixture(t)
-		older, newer := errors.New("older"), errors.New("newer")
-		first, b, c := f.poll(t.Context(), nil), f.poll(t.Context(), nil), f.poll(t.Context(), nil)
-		f.checks <- older
-		f.expect(first, outcome{err: older})
-		synctest.Wait()
-		f.checks <- newer
-		f.expect(b, outcome{err: newer})
-		f.expect(c, outcome{err: newer})
+		f, failure := newFixture(t), errors.New("failure")
+		poll := f.poll(t.Context())
+		f.waits <- failure
+		f.expect(poll, outcome{err: failure})
 	})
 }
 
-func TestPollExpiresOnlyAfterSuccessfulCheck(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		f := newFixture(t)
-		expired, refused := make(chan struct{}), errors.New("refused")
-		close(expired)
-		first, second := f.poll(t.Context(), expired), f.poll(t.Context(), expired)
-		f.checks <- refused
-		f.expect(first, outcome{err: refused})
-		f.checks <- nil
-		f.expect(second, outcome{err: ErrExpired})
+func TestPanicFailsOnlyItsGroup(t *testing.T) {
+	var groups Groups[string, int]
+	_, err := groups.Do(t.Context(), "key", Work[int]{
+		Read: func(context.Context, int) (int, error) { panic("expected by the test") },
 	})
+	if err == nil || !strings.Contains(err.Error(), "panicked") {
+		t.Errorf("Do = %v, want the panic as an error", err)
+	}
+	if _, err := groups.Do(t.Context(), "key", Work[int]{}); err != nil {
+		t.Errorf("next Do = %v, want nil", err)
+	}
 }

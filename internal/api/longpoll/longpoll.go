@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/confparse"
 )
@@ -40,13 +42,29 @@ type Options struct {
 
 // Requested reports whether r has the form of a long poll. Its parameters may be invalid.
 func Requested(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.URL.Query().Get("index") != ""
+	return r.Method == http.MethodGet && httpinput.Param(r, "index") != ""
+}
+
+// Waits reports whether r is a long poll, an event stream or a lock request that may wait, at an
+// endpoint that supports it. Its parameters may be invalid.
+func Waits(r *http.Request) bool {
+	switch path := r.URL.Path; {
+	case path == "/v1/locks/holder" && r.Method == http.MethodPost:
+		text := httpinput.Param(r, "wait")
+		wait, _ := confparse.ParseDuration(text) // the handler reports the error
+		return text == "" || wait > 0
+	case path == "/v1/config/value", path == "/v1/config/values":
+		return Requested(r)
+	case strings.HasPrefix(path, "/v1/services/"):
+		return Requested(r) ||
+			r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	}
+	return false
 }
 
 // Parse returns the options of a request. A HEAD request never waits. Errors have the status 400.
 func Parse(r *http.Request) (Options, error) {
-	q := r.URL.Query()
-	index, wait := q.Get("index"), q.Get("wait")
+	index, wait := httpinput.Param(r, "index"), httpinput.Param(r, "wait")
 	switch {
 	case r.Method == http.MethodHead, index == "" && wait == "":
 		return Options{}, nil

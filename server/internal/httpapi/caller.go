@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
@@ -116,16 +115,6 @@ func (x *exchange) Write(b []byte) (int, error) {
 
 // Unwrap gives http.ResponseController access to the underlying writer.
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
-
-// waitsForChange reports whether r is a long poll or an event stream, or may wait for a lock.
-func waitsForChange(r *http.Request) bool {
-	if r.Method == http.MethodPost && r.URL.Path == holderPath {
-		wait, _ := parseLockWait(r) // the handler reports the error
-		return wait > 0
-	}
-	return r.Method == http.MethodGet && (r.URL.Query().Has("index") ||
-		strings.Contains(r.Header.Get("Accept"), "text/event-stream"))
-}
 
 // record adds the finished HTTP request to the traffic statistics, if it is selected for sampling.
 func (x *exchange) record(to traffic.Sink) {

@@ -10,6 +10,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -25,7 +27,7 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 		looks := r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
 		r = withCaller(r)
 		x := &exchange{ResponseWriter: w, request: gateRequestOf(r),
-			from: traffic.CallerOf(r.Context()), waits: waitsForChange(r), code: http.StatusOK}
+			from: traffic.CallerOf(r.Context()), waits: longpoll.Waits(r), code: http.StatusOK}
 		ticket, limited := c.admit(r, x)
 		x.begun = time.Now()
 		if ticket != nil && x.waits {
@@ -103,8 +105,7 @@ func gateRequestOf(r *http.Request) gate.Request {
 	case http.MethodDelete:
 		x.Op = jute.OpDelete
 	}
-	q := r.URL.Query()
-	x.Path = cmp.Or(q.Get("path"), q.Get("below"), "/")
+	x.Path = cmp.Or(httpinput.Param(r, "path"), httpinput.Param(r, "below"), "/")
 	if path := strings.TrimPrefix(r.URL.Path, "/v1"); strings.HasPrefix(path, "/services") {
 		x.Path = path
 	} else if path == "/http_sd" {

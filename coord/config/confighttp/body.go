@@ -1,0 +1,50 @@
+package confighttp
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
+)
+
+const (
+	// Long polls share the encoding of a body of up to sharedSize bytes.
+	sharedSize = 4 << 20
+	// streamingSize is the approximate memory with which one request streams a large value.
+	streamingSize = 512 << 10
+)
+
+// body is a prepared JSON response, which any number of requests may send concurrently.
+type body struct {
+	size  int64
+	write func(context.Context, io.Writer) error // see httpjson.Body.Write
+}
+
+func encodedBody(text []byte) body {
+	return body{size: int64(len(text)), write: func(_ context.Context, w io.Writer) error {
+		_, err := w.Write(text)
+		return err
+	}}
+}
+
+// sharedBy returns the form in which a number of requests send b. It encodes b once, unless b is
+// large and streaming it to each of them needs less memory.
+func (b body) sharedBy(ctx context.Context, path string, requests int) (body, error) {
+	if requests < 2 || b.size > max(sharedSize, int64(requests)*streamingSize) {
+		return b, nil
+	}
+	text := bytes.NewBuffer(make([]byte, 0, b.size))
+	err := whileProgressing(ctx, path, func(ctx context.Context) error { return b.write(ctx, text) })
+	return encodedBody(text.Bytes()), err
+}
+
+// send streams b. The transfer takes as long as the client needs, so no timeout applies to it. If
+// send returns an error, it has sent nothing.
+func (b body) send(w http.ResponseWriter, r *http.Request) error {
+	return httpjson.Stream(w, r, httpjson.Body{
+		ContentType: "application/json", Size: b.size,
+		Write: func(w io.Writer) error { return b.write(r.Context(), w) },
+	})
+}
