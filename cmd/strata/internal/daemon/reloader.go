@@ -28,9 +28,12 @@ type reloader struct {
 	desired  *reload.Value[settings.Reloadable]
 	files    fileSync
 	services registrar
-	polled   settings.Services  // the result of the last poll; owned by the goroutine of Start
 	stop     context.CancelFunc // nil before Start
 	work     sync.WaitGroup
+
+	// These fields belong to the goroutine of Start.
+	polled      settings.Services // the result of the last poll
+	polledSince time.Time         // when a poll first had that result; zero for the initial one
 }
 
 // open loads the settings.
@@ -73,12 +76,14 @@ func (r *reloader) read(s *settings.Common) (settings.Reloadable, error) {
 	return s.ReadAgain()
 }
 
-// applyServices applies the services setting if the previous poll found the same, and reports
-// whether it did. The first part of a file that is being saved can be valid, and would remove the
-// other entries.
+// applyServices applies the services setting once it has been unchanged for a poll interval, and
+// reports whether it did. The first part of a file that is being saved can be valid, and would
+// remove the other entries.
 func (r *reloader) applyServices(next settings.Services) bool {
-	settled := r.desired.Err() == nil && next.Equal(r.polled)
-	r.polled = next
+	if !next.Equal(r.polled) {
+		r.polled, r.polledSince = next, time.Now()
+	}
+	settled := r.desired.Err() == nil && time.Since(r.polledSince) >= configPollInterval
 	if settled {
 		r.services.reconcile(next)
 	}
