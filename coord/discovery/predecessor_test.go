@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -262,5 +263,55 @@ func TestRemovedPredecessorIsNoLastResort(t *testing.T) {
 		defer unregister(t, r)
 		f.crash("a")
 		f.expect("")
+	})
+}
+
+// sessionNode is a discovery.Node whose session the test sets. It has none while that has ended.
+type sessionNode struct {
+	discovery.Reader
+	current atomic.Pointer[session.Session]
+}
+
+func (n *sessionNode) Session(context.Context) (*session.Session, error) {
+	if s := n.current.Load(); s.Context().Err() == nil {
+		return s, nil
+	}
+	return nil, tiers.ErrSessionExpired
+}
+
+// A client gives its session up before the cluster expires it, so the znode still exists.
+func TestFailingRegistrationRemovesZnodeOfItsLostSession(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		node := &sessionNode{Reader: f.Node(0)}
+		open := func() *session.Session {
+			s, err := f.Node(0).NewSession(t.Context(), 20*time.Second)
+			requireNoError(t, err)
+			node.current.Store(s)
+			return s
+		}
+		lost := open()
+		var up atomic.Bool
+		up.Store(true)
+		r, err := discovery.Register(t.Context(), node, f.dir,
+			discovery.Instance{ID: "a", Addr: "a.example:80", Check: switchedCheck(&up)})
+		requireNoError(t, err)
+		defer unregister(t, r)
+
+		requireNoError(t, lost.Abandon(t.Context(), tiers.ErrClosed))
+		up.Store(false)
+		<-time.After(2 * time.Second)
+		f.sessions["next"] = open()
+		<-time.After(30 * time.Second)
+		f.expect("")
+		if r.CheckErr() == nil {
+			t.Error("CheckErr() = nil while the check fails, want its error")
+		}
+
+		up.Store(true)
+		<-time.After(2 * time.Second)
+		f.expect("a")
+		if err := r.CheckErr(); err != nil {
+			t.Errorf("CheckErr() = %v after a recovery, want nil", err)
+		}
 	})
 }
