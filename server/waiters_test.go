@@ -219,7 +219,7 @@ func TestMemoryLimitCapsWaiters(t *testing.T) {
 }
 
 func fillWaiters(w *waiters, url string) (places []*place, refusal error) {
-	for r := httptest.NewRequest("GET", url, nil); ; {
+	for r := httptest.NewRequest(http.MethodGet, url, nil); ; {
 		p, err := w.acquire(r)
 		if err != nil {
 			return places, err
@@ -272,7 +272,7 @@ func TestPollsOfDifferentIdentitiesShareNothing(t *testing.T) {
 	const path = "/config/red/secret"
 	responses := map[string]chan *httptest.ResponseRecorder{}
 	poll := func(user string) {
-		r := httptest.NewRequestWithContext(t.Context(), "GET",
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet,
 			"https://localhost/v1/config/value?index=0&wait=10m&path="+path, nil)
 		r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
 		response := make(chan *httptest.ResponseRecorder, 1)

@@ -137,7 +137,7 @@ func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 			http.DefaultTransport = transportFunc(t.RoundTrip)
 			return nil
 		},
-		"own HTTP/2": func(t *http.Transport) http.RoundTripper { http2.ConfigureTransports(t); return nil },
+		"own HTTP/2": func(t *http.Transport) http.RoundTripper { http2.ConfigureTransports(t); return nil }, //nolint:staticcheck // applications still call it
 	} {
 		t.Run(name, func(t *testing.T) {
 			withInstances(t, func(t *testing.T, x *instances) {

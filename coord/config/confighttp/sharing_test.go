@@ -87,7 +87,7 @@ func TestEqualPollsShareWatchAndReads(t *testing.T) {
 					responses := make([]*httptest.ResponseRecorder, c.pollers)
 					stalled := stalledWriter{httptest.NewRecorder(), t, make(chan struct{})}
 					defer close(stalled.resume)
-					go f.handler.ServeHTTP(stalled, httptest.NewRequest("GET", "/v1/config/"+poll, nil))
+					go f.handler.ServeHTTP(stalled, httptest.NewRequest(http.MethodGet, "/v1/config/"+poll, nil))
 					var polls sync.WaitGroup
 					for i := range responses {
 						<-time.After(time.Millisecond)
