@@ -139,7 +139,7 @@ func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
 			{"locks?like=/locks/vault/open/", `"count":1`, "unreadable"},
 			{"locks?like=/locks/vault/unreadable/", `"count":0`, "x__lock__"},
 			{"locks?like=/locks/red/", "/locks/red/job", `"hidden"`},
-			{"locks?like=/locks/red/", "/locks/red/job", `"note"`},
+			{"locks?like=/locks/red/", `"count":2`, `"count":2,"note"`}, // an agent's coverage has its own note
 			{"shards?below=/locks/red", "/locks/red/db", `"hidden"`},
 			{"locks?like=/locks/red/", "/locks/red/job", "/jobs"},
 			{"locks?like=/jobs/red/", "/jobs/red/db", "/locks/red"},
