@@ -20,15 +20,26 @@ func TestConcurrentCallersReuseConnectionsWithoutBase(t *testing.T) {
 					standard.MaxIdleConns = original.(*http.Transport).MaxIdleConns
 					http.DefaultTransport = standard
 					client := w.client(stack, nil)
-					for range 3 {
+					burst := func() {
 						var calls sync.WaitGroup
 						for range callers {
 							calls.Go(func() { wantPost(t, client, "https://users/?delay=1", "200 HTTP/1.1 users") })
 						}
 						calls.Wait()
+					}
+
+					// A service gets a larger pool once it has opened more connections than the default holds.
+					for int(s.accepted.Load()) <= standard.MaxIdleConns {
+						burst()
+					}
+					client.CloseIdleConnections()
+					before := s.accepted.Load()
+
+					for range 3 {
+						burst()
 						s.wantOpen(t, "between bursts", callers)
 					}
-					if got := s.accepted.Load(); got != callers {
+					if got := s.accepted.Load() - before; got != callers {
 						t.Errorf("connections for three bursts = %d, want %d", got, callers)
 					}
 					client.CloseIdleConnections()
