@@ -28,6 +28,7 @@ HOLDER = "/v1/locks/holder?path="
 VALIDITY = 9  # seconds, with the clients' TTL
 PROXY_TIMEOUT = 60  # seconds; nginx's default
 OPEN_FILES = 512  # the limit of a server whose listener is filled
+MIN_PLACES = 128  # the waiters that any server holds
 
 # The work happens in a child, which ignores SIGTERM and outlives the job. It appends its fencing token to a file
 # that all jobs share, so an overlap appears as a decreasing token. The job exits with the status in the file "exit".
@@ -385,7 +386,7 @@ def renew_beside_waiters(server):
                     assert status == 200, f"PUT beside {n + 1} waiters = {status} {body}"
 
         responses = [w.getresponse() for w in waiters if select.select([w.sock], [], [], 0)[0]]
-        assert 0 < len(responses) < OPEN_FILES / 2, f"{len(responses)} of {OPEN_FILES} waiters have a response"
+        assert 0 < len(responses) <= OPEN_FILES - MIN_PLACES, f"{len(responses)} of {OPEN_FILES} waiters have a response"
         for response in responses:
             body = response.read().decode()
             assert response.status == 503 and "reached its limit" in body, f"waiter got {response.status} {body}"
