@@ -182,7 +182,7 @@ func TestServicesCommandsRejectInvalidArguments(t *testing.T) {
 		"services a//b":                 "invalid service name",
 		"services -o xml":               "want text or json",
 		"services register api":         "missing argument",
-		"services register api :80":     "want HOST:PORT",
+		"services register api :80":     "specify the address that callers connect to",
 		"services register api [::]:80": "not a wildcard",
 		"services register api a:1 --check-tcp --check-tls":             "mutually exclusive",
 		"services register api a:1 --check-http http://b/":              "take a URL path",
