@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 
 	"github.com/strata-coord/strata/internal/textfile"
 )
