@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Tests the console's Services, Locks, Traffic and Shards tabs in a real browser."""
 
 import contextlib
@@ -108,6 +108,22 @@ def instances_are_found_by_their_attributes():
             assert "shop\nno instances" not in page.text("services"), page.text("services")
         page.shows("services", "shop\nonly nested services")
         page.shows("service", "This directory", "shop/cart/eu")
+        check_rendering(page)
+
+
+def a_failing_service_entry_is_reported():
+    markup = "<img src=x>"
+    member = single(*user_flags())[0]
+    check = Path(scratch("check"), "check")
+    check.write_text(f"#!/bin/sh\necho '{markup}'\nexit 2\n")
+    check.chmod(0o700)
+    entry = {"name": "web", "address": "127.0.0.1:81", "id": "<img>", "check-command": str(check)}
+    config = check.with_name("agent.yaml")
+    config.write_text(json.dumps({"services": [entry]}))
+    agent = Agent([member], [*user_flags(), "--config", str(config)]).start().ready()
+    with Browser(1280, 1000) as page:
+        visit(page, agent, "", "change")
+        page.shows("needs", 'instance "<img>" of "/services/web" is failing', markup)
         check_rendering(page)
 
 
@@ -276,6 +292,7 @@ def rates_stay_under_their_heading():
 if __name__ == "__main__":
     cases = [
         instances_are_found_by_their_attributes,
+        a_failing_service_entry_is_reported,
         ending_a_session_frees_its_lock,
         the_dialog_never_ends_the_next_holder,
         no_list_ends_silently,
