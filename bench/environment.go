@@ -65,7 +65,7 @@ const (
 func (e environment) libraryDriver(library string) []string {
 	switch library {
 	case kazoo:
-		return []string{"/usr/bin/python3", filepath.Join(e.drivers, "kazoo_lock.py")}
+		return []string{"python3", filepath.Join(e.drivers, "kazoo_lock.py")}
 	case curator:
 		java := filepath.Join(e.work, "java")
 		return []string{"java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The suites of kazoo, the Java client and Curator behind `strata agent`.   agent.py [CASE...]
 
 Meanwhile the member that serves the agent is killed, again and again. Only clients with persistent

@@ -1,7 +1,7 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Apache Kafka, with Strata in the place of ZooKeeper, with and without a chroot.   apps_kafka.py [CASE...]
 
-It needs Debian's maven, default-jdk-headless and python3-kazoo, and Maven Central for the jars that kafka/pom.xml names.
+It needs Maven, a JDK and kazoo, and Maven Central for the jars that kafka/pom.xml names.
 """
 import functools
 import json

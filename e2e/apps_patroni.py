@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """PostgreSQL under Patroni, with Strata in the place of ZooKeeper. Needs root and Debian's patroni and postgresql.   apps_patroni.py [CASE...]"""
 import glob
 import json

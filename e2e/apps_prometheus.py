@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Prometheus finds its targets below /services, with serverset_sd and nerve_sd at the members, and with http_sd at an agent."""
 import http.server
 import json

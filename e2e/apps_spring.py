@@ -1,8 +1,8 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A Spring Boot application finds its other instances with Spring Cloud ZooKeeper.   apps_spring.py [CASE...]
 
-All settings are the defaults, except the members' addresses. It needs Debian's maven and
-default-jdk-headless, and Maven Central for the jars that spring/pom.xml names.
+All settings are the defaults, except the members' addresses. It needs Maven and
+a JDK, and Maven Central for the jars that spring/pom.xml names.
 """
 import os
 import subprocess

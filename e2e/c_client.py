@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The C client on one member, and on three whose leader is killed; with and without TLS.   c_client.py [CASE...]
 
 It needs gcc and libzookeeper-mt-dev, and for TLS also cmake, make, libssl-dev and Debian's zookeeper.
@@ -39,7 +39,7 @@ def compiled(tls):
     if tls:
         where = harness.built("c-tls", build_tls_library)
         library = ["-DHAVE_OPENSSL_H", "-isystem", os.path.join(where, "include"), "-L", where, "-lzookeeper", "-lhashtable", "-lssl", "-lcrypto", "-lm"]
-    subprocess.run(["gcc", "-O1", "-Wall", "-Wextra", "-Werror", "-DTHREADED", "-o", path, os.path.join(HERE, "c", "client.c"), *library, "-lpthread"], check=True)
+    subprocess.run(["gcc", "-std=gnu23", "-O1", "-Wall", "-Wextra", "-Werror", "-DTHREADED", "-o", path, os.path.join(HERE, "c", "client.c"), *library, "-lpthread"], check=True)
     return path
 
 

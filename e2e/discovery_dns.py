@@ -1,7 +1,7 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Services over DNS: dig, and the C library.   discovery_dns.py [CASE...]
 
-It needs root, for a resolv.conf of its own, and Debian's bind9-dnsutils, unbound and python3-kazoo.
+It needs root, for a resolv.conf of its own, kazoo, and Debian's bind9-dnsutils and unbound.
 """
 import json
 import os

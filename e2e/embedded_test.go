@@ -67,7 +67,7 @@ func TestEmbeddedServer(t *testing.T) {
 
 	expect("status", strata("status", "--admin", admin), "one, voter", "clients are served")
 	expect("members", strata("members", "--admin", admin), "voter (leader)", bind)
-	if out, err := run("/usr/bin/python3", "-c", `import sys
+	if out, err := run("python3", "-c", `import sys
 from kazoo.client import KazooClient
 k = KazooClient(sys.argv[1])
 k.start(30)

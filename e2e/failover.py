@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Measures, with the settings of `strata serve` alone: the time from SIGKILL of the leader to the next acknowledged write (three
 members, 10 kills), and the time from start to `ready` and to the first read of a member with 100,000 znodes.
 

@@ -25,7 +25,8 @@ cd "$HOME"
 scp() { local to=${*: -1}; cp "${@:1:$#-1}" "$HOME/../${to%%:*}/${to#*:}"; }
 `
 
-// guideMounts makes the system directories private and writable, and installs the binary.
+// guideMounts makes the system directories private and writable, and installs the binary. Its
+// link in /run/bin takes precedence over any other strata in the caller's PATH.
 const guideMounts = `mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=755 tmpfs /var/lib
 for dir in etc usr; do
@@ -34,6 +35,8 @@ for dir in etc usr; do
 done
 touch /usr/bin/strata
 mount --bind %q /usr/bin/strata
+mkdir /run/bin
+ln -s /usr/bin/strata /run/bin
 `
 
 // guideNetwork is an isolated 10.0.0.0/24 network. It requires root.
@@ -94,7 +97,7 @@ func (n *guideNetwork) addHost(name string, number int) *guideHost {
 func (h *guideHost) command(ctx context.Context, script string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(h.pid), "--net", "--mount",
 		"bash", "-c", h.profile+script)
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + h.home}
+	cmd.Env = []string{"PATH=/run/bin:" + os.Getenv("PATH") + ":/usr/sbin", "HOME=" + h.home}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd

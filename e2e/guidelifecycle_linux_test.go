@@ -72,7 +72,7 @@ func (l *lifecycle) shareLock() {
 		l.t.Fatal(err)
 	}
 	holder := l.web.start(fmt.Sprintf("exec java -cp '%s/*' %q 127.0.0.1:2181 /locks/shared/job",
-		zktest.ZooKeeperJars(l.t, "3.9.5", "5.6.0"), source)).awaitOutput("holding the lock")
+		zktest.ZooKeeperJars(l.t, "3.9.7", "5.6.0"), source)).awaitOutput("holding the lock")
 	const lock = `print("acquired", k.Lock("/locks/shared/job", extra_lock_patterns=["-lock-"]).acquire(blocking=False)); k.stop()`
 	l.api.await(kazooAs("api", lock), "acquired False")
 	l.admin.run("strata ls /locks/shared/job --tls-dir strata-ca/guest # denied\n")

@@ -17,7 +17,7 @@ import traceback
 import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PYTHON = "/usr/bin/python3"  # the system's: it is the one that has Debian's python3-kazoo
+PYTHON = sys.executable
 PATIENCE = 60.0
 
 _started = []  # every process of this run
@@ -215,9 +215,9 @@ class Process:
         return self.p.wait(timeout=PATIENCE)
 
 
-def program(name, *args, ns=None, **kw):
+def program(name, *args, ns=None, python=PYTHON, **kw):
     """A client program of e2e/programs."""
-    return Process([PYTHON, os.path.join(HERE, "programs", name)] + [str(a) for a in args], ns=ns, **kw)
+    return Process([python, os.path.join(HERE, "programs", name)] + [str(a) for a in args], ns=ns, **kw)
 
 
 class ProbeError(Exception):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The manual's HTTP lock clients, behind nginx and HAProxy with TLS.   http_locks.py [CASE...]
 
 It needs nginx, haproxy, curl and jq.

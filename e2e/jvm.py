@@ -1,7 +1,7 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Clients of the JVM against real members: zkCli.sh, the Java client in several versions, Curator.   jvm.py [CASE...]
 
-It needs Debian's zookeeper, maven, default-jdk-headless and python3-kazoo, and Maven Central for the jars that jvm/pom.xml names.
+It needs Debian's zookeeper, Maven, a JDK and kazoo, and Maven Central for the jars that jvm/pom.xml names.
 """
 import glob
 import os
@@ -18,7 +18,7 @@ from harness import Process, leader, over_tls, scratch, single, three, until
 
 HERE = os.path.join(harness.HERE, "jvm")
 # 3.4.12 is the last 3.4 that runs with Java 14 and later: 3.4.13 and 3.4.14 can't resolve addresses there (ZOOKEEPER-3779).
-VERSIONS = ["3.4.12", "3.5.10", "3.6.4", "3.9.5"]  # the folders that pom.xml fills; the last one has everything
+VERSIONS = ["3.4.12", "3.5.10", "3.6.4", "3.10.0"]  # the folders that pom.xml fills; the last one has everything
 NEWEST = VERSIONS[-1]
 # Each is compiled against the oldest client that can do what it asks for.
 SOURCES = {
@@ -61,7 +61,7 @@ class Programs:
             properties = [*properties, "-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
                           "-Dzookeeper.ssl.trustStore.location=" + os.path.join(harness.tls_folder(), "ca.pem")]
         with open(log, "w") as f:
-            p = Process(["java", *properties, "-Dversion=" + ".".join(version.split(".")[:2]), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+            p = Process(["java", *properties, "-Dminor=" + version.split(".")[1], "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                          "-cp", os.pathsep.join([self.classes, *self.jars[version]]), main, *args], ns=ns, stdin=subprocess.PIPE, stderr=f)
         p.name, p.log = "%s with %s" % (main, version), log
         return p

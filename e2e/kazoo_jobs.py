@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The three jobs of a coordination service as kazoo users write them, on one member and on three.   kazoo_jobs.py [CASE...]"""
 import os
 import subprocess

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """kazoo on a tier that a program brings itself: examples/owntier.   kazoo_owntier.py [CASE...]"""
 import contextlib
 import os

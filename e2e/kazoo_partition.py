@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What kazoo users see on both sides of a network that is cut in two. Needs root and iproute2: each member lives in a network
 namespace of its own, joined by a bridge in a fourth one; the cut takes a bridge port down."""
 import os

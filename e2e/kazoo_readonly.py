@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What kazoo users with read_only=True see when their member loses the majority and gets it back. Needs root and iproute2, as
 kazoo_partition.py does.   kazoo_readonly.py [CASE...]"""
 import os

@@ -1,24 +1,14 @@
-#!/usr/bin/python3
-"""kazoo's recipes on one member, and on three whose leader is killed; with Debian's kazoo, and with a newer one from PyPI; with and without TLS.   kazoo_recipes.py [CASE...]"""
+#!/usr/bin/env python3
+"""kazoo's recipes on one member, and on three whose leader is killed; with the latest kazoo, and with Debian's older one; with and without TLS.   kazoo_recipes.py [CASE...]"""
 import json
 import os
-import subprocess
 import sys
 
 import harness
 from harness import Probe, hosts, leader, over_tls, program, scratch, single, three, until
 
-NEWER = "kazoo==2.11.0"
+DEBIAN_PYTHON = "/usr/bin/python3"  # has the older kazoo of the package python3-kazoo
 TICK = ("--tick", "1s")
-
-
-def newer():
-    """The environment in which Debian's Python finds the newer kazoo."""
-    def make(where):
-        subprocess.run(["python3", "-m", "pip", "install", "-q", "--root-user-action=ignore",
-                        "--target", where, NEWER], check=True)
-
-    return dict(os.environ, PYTHONPATH=harness.built("kazoo", make))
 
 
 def finished(p):
@@ -28,12 +18,12 @@ def finished(p):
     return json.loads(line[len("done"):])
 
 
-def recipes_on_one(env=None):
+def recipes_on_one(python=harness.PYTHON):
     cluster = single(*TICK)
-    assert finished(program("recipes.py", hosts(cluster), env=env)) == [["CONNECTED"]] * 3
+    assert finished(program("recipes.py", hosts(cluster), python=python)) == [["CONNECTED"]] * 3
 
 
-def recipes_on_three_while_the_leader_is_killed(env=None):
+def recipes_on_three_while_the_leader_is_killed(python=harness.PYTHON):
     """Who is connected to a survivor goes through all recipes without noticing; others, too, lose neither their session nor a count, nor news."""
     cluster = three(*TICK)
     lost = leader(cluster)
@@ -52,10 +42,10 @@ def recipes_on_three_while_the_leader_is_killed(env=None):
     storm = {}
     for i, m in enumerate(cluster):
         for n in "ab":
-            storm[m.name + n] = (m, program("storm.py", hosts(cluster, i), m.name + n, journal, env=env, stdin=subprocess.PIPE))
+            storm[m.name + n] = (m, program("storm.py", hosts(cluster, i), m.name + n, journal, python=python, stdin=subprocess.PIPE))
     for _, p in storm.values():
         p.said("counting")
-    unaware = program("recipes.py", hosts(survivors), env=env)
+    unaware = program("recipes.py", hosts(survivors), python=python)
     unaware.said("ok read_write_lock")
     until("everybody has had a turn", lambda: {name for _, name in turns()} == set(storm))
     lost.process.kill()
@@ -81,16 +71,16 @@ def recipes_on_three_while_the_leader_is_killed(env=None):
     assert len(numbers) == counted and numbers == sorted(set(numbers)), "the lock's order was not kept"
 
 
-def with_newer(case):
+def with_older(case):
     def run():
-        case(newer())
+        case(DEBIAN_PYTHON)
 
-    run.__name__ = case.__name__ + "_" + NEWER.replace("==", "_").replace(".", "_")
+    run.__name__ = case.__name__ + "_with_older_kazoo"
     return run
 
 
 CASES = [recipes_on_one, recipes_on_three_while_the_leader_is_killed]
 
 if __name__ == "__main__":
-    plaintext = CASES + [with_newer(c) for c in CASES]
+    plaintext = CASES + [with_older(c) for c in CASES]
     sys.exit(harness.run(plaintext + [over_tls(c) for c in plaintext], sys.argv[1:]))

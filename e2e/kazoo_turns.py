@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Locks, read-write locks, semaphores, elections, barriers and counters that a Go program and kazoo share.   kazoo_turns.py [CASE...]"""
 import signal
 import subprocess

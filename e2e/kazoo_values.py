@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Rules for values and releases, as kazoo sees them, while leaders are killed.   kazoo_values.py [CASE...]"""
 import json
 import os

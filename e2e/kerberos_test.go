@@ -160,7 +160,7 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 		"sasl:hbase hbase denied", "sasl:hbase hbase denied", "rejected")
 	kazoo := func(options string, addresses ...string) string {
 		t.Helper()
-		return k.run(t, "/usr/bin/python3",
+		return k.run(t, "python3",
 			append([]string{"testdata/kerberos/client.py", options}, addresses...)...)
 	}
 	const gssapi = `{"mechanism": "GSSAPI"}`

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The chart's update and scaling procedures, with Kubernetes' real controllers and kubelets.
 
 Run it as root with `.ci/run kubernetes`. Each case continues with the cluster of the previous one.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """packaging/kubernetes in a real Kubernetes: what docs/deployment.md says.   kubernetes.py
 
 Run it as root with `.ci/run kubernetes`, which provides its programs. Each case goes on where

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The alerts and the dashboard of packaging/monitoring, by Prometheus and with real members."""
 import json
 import os

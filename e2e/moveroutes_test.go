@@ -72,7 +72,7 @@ func TestKazooClientsSurviveRouteMove(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "/usr/bin/python3", "-c", kazooMove, binary,
+	out, err := exec.CommandContext(ctx, "python3", "-c", kazooMove, binary,
 		"http://"+c[1].Admin, c[0].ZK, agent.ZK).CombinedOutput()
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)

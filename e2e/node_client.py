@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """node-zookeeper-client on one member, and on three whose leader is killed. Needs node and npm.   node_client.py [CASE...]"""
 import json
 import os

@@ -1,8 +1,9 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The page of the admin listener in a real browser, by clicks."""
 import contextlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -34,7 +35,8 @@ class Browser:
         options.binary_location = "/usr/bin/chromium"
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
         options.add_experimental_option("perfLoggingPrefs", {"enableNetwork": False, "enablePage": True})
-        self.driver = webdriver.Chrome(options=options)
+        # Without a path, Selenium would try to download a driver.
+        self.driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
         self.messages = []
         self.expected_400s = []  # regular expressions for URLs
 

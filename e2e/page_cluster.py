@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The console's overview and rollouts, in a real browser."""
 import contextlib
 import json

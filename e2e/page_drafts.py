@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The console loses neither a user's edit nor another client's write, in a real browser."""
 import signal
 import sys

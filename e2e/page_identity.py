@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Signing in to the console, and changes of identity, in a real browser."""
 import shlex
 import signal

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The console reports the cluster's state as it is, or as unknown, in a real browser."""
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Browsing, inspecting, editing and deleting znodes in the console, in a real browser."""
 import contextlib
 import json

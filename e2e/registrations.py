@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Instances below /services stay registered while members restart and hang.   registrations.py
 
 kazoo, go-zookeeper and Curator hold them. It needs what jvm.py needs.

@@ -1,6 +1,6 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """TLS, client certificates and SASL with kazoo, on one member and on three whose leader is killed; certificates and users that change
-while the member runs. Needs openssl, python3-kazoo and python3-pure-sasl.   secure.py [CASE...]"""
+while the member runs. Needs openssl, kazoo and pure-sasl.   secure.py [CASE...]"""
 import logging
 import os
 import signal

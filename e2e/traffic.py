@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """strata traffic and strata top tell what kazoo asks: from packets, and at a member and an agent."""
 import ctypes
 import json

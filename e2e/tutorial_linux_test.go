@@ -48,7 +48,6 @@ kill() {
   done
   builtin kill "$1"
 }
-python3() { /usr/bin/python3 "$@"; }
 `
 
 func TestFirstClusterTutorialCommandsWork(t *testing.T) { testTutorial(t, "first-cluster.md") }

@@ -17,7 +17,7 @@ jobs:
       image: buildpack-deps:bookworm
       options: --privileged --init # the tests create network, mount and PID namespaces
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the compatibility checks build the previous release
       - uses: ./.github/actions/setup

@@ -17,12 +17,12 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # Go derives the version from the tag
       - uses: ./.github/actions/go
       - run: packaging/release
-      - uses: docker/setup-buildx-action@v3
+      - uses: docker/setup-buildx-action@v4
       - name: Build the images
         run: |
           for arch in amd64 arm64; do

@@ -51,7 +51,7 @@ func driverCommand(library string) ([]string, error) {
 			"-cp", java + "/classes:" + java + "/lib/*", "DeployDriver",
 		}, nil
 	case kazoo:
-		return []string{"/usr/bin/python3", filepath.Join(source, "deploy_driver.py")}, nil
+		return []string{"python3", filepath.Join(source, "deploy_driver.py")}, nil
 	}
 	self, err := os.Executable()
 	return []string{self, DriverCommand}, err

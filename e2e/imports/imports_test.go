@@ -46,13 +46,13 @@ var scenarios = []scenario{
 	// Server 200 issues negative session IDs.
 	{name: "ensemble", version: "3.5.10", ids: []int{1, 2, 200}, config: "reconfigEnabled=true\n", reconfig: true},
 	{
-		name: "new-epoch", version: "3.9.5", ids: []int{1, 2, 3}, newEpoch: true, cutSnapshot: true,
+		name: "new-epoch", version: "3.9.7", ids: []int{1, 2, 3}, newEpoch: true, cutSnapshot: true,
 		config: "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n",
 	},
 	{name: "log-dir", version: "3.4.14", logDir: true},
 	{name: "no-snapshot", version: "3.4.14", noSnapshot: true},
 	{name: "gz-torn", version: "3.6.4", compression: "gz", tornRecord: true},
-	{name: "snappy", version: "3.9.5", compression: "snappy", missingACLs: true, emptyLastLog: true},
+	{name: "snappy", version: "3.9.7", compression: "snappy", missingACLs: true, emptyLastLog: true},
 }
 
 // extendedTypes reports whether the version has containers, TTLs and create2.

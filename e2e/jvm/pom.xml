@@ -8,7 +8,8 @@
   <packaging>pom</packaging>
 
   <properties>
-    <slf4j>1.7.36</slf4j>
+    <netty>4.2.22.Final</netty>
+    <slf4j>2.0.20</slf4j>
   </properties>
 
   <!-- The newest client, and Curator: with all that they need. -->
@@ -16,18 +17,24 @@
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>
-      <version>3.9.5</version>
+      <version>3.10.0</version>
       <exclusions>
-        <!-- for TLS the JDK's own is used -->
-        <exclusion>
-          <groupId>io.netty</groupId>
-          <artifactId>netty-tcnative-boringssl-static</artifactId>
-        </exclusion>
         <exclusion>
           <groupId>ch.qos.logback</groupId>
           <artifactId>*</artifactId>
         </exclusion>
       </exclusions>
+    </dependency>
+    <!-- The client needs Netty for TLS, but declares it as optional. -->
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-handler</artifactId>
+      <version>${netty}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-transport-classes-epoll</artifactId>
+      <version>${netty}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.curator</groupId>
@@ -50,8 +57,19 @@
     <plugins>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <configuration>
+          <rules>
+            <requireJavaVersion><version>25</version></requireJavaVersion>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
+      <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <id>newest</id>
@@ -59,7 +77,7 @@
               <goal>copy-dependencies</goal>
             </goals>
             <configuration>
-              <outputDirectory>${lib}/3.9.5</outputDirectory>
+              <outputDirectory>${lib}/3.10.0</outputDirectory>
             </configuration>
           </execution>
           <!-- Older clients, each with the little that a client needs. -->

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Writes and contends for locks with kazoo until it is killed.   load.py HOSTS
 
 Load.java does the same with Curator, and migration_test.go describes the output.

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	version = flag.String("migration.zookeeper", "3.9.5", "ZooKeeper version, from Maven Central")
+	version = flag.String("migration.zookeeper", "3.9.7", "ZooKeeper version, from Maven Central")
 	trips   = flag.Int("migration.trips", 1, "number of round trips")
 	crashes = flag.String("migration.crash", "none",
 		"steps after which the command and one server's agent are killed, one per round trip in turn: none, preflight, prepare, accept, commit")
@@ -65,7 +65,7 @@ func TestCutoverAndRollbackKeepWritesAndLocks(t *testing.T) {
 	e := newEnsemble(t, strataBinary(t), jars, layout{voters: 3})
 	fill(t, e, *znodes)
 	loads := map[string]*child{
-		"/kazoo":   start(t, "/usr/bin/python3", "load.py", e.hosts),
+		"/kazoo":   start(t, "python3", "load.py", e.hosts),
 		"/curator": java(t, clientJars, "Load", e.hosts, parents),
 	}
 	var broker, producer *child

@@ -7,7 +7,7 @@ runs:
     - id: go
       run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1.x/p' go.mod >> "$GITHUB_OUTPUT"
       shell: bash
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v6
       with:
         go-version: ${{ steps.go.outputs.version }}
         check-latest: true

@@ -24,7 +24,7 @@ func buildPrograms(t *testing.T, needPrevious bool) *programs {
 	dir := absolute(t, cmp.Or(*buildsFlag, t.TempDir()))
 	p := &programs{
 		current: buildCurrent(t, dir),
-		kazoo:   []string{"/usr/bin/python3", absolute(t, "drivers/kazoo_driver.py")},
+		kazoo:   []string{"python3", absolute(t, "drivers/kazoo_driver.py")},
 		curator: buildCurator(t, dir),
 	}
 	mustRun(t, "", p.kazoo[0], "-c", "import kazoo")

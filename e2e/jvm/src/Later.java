@@ -23,10 +23,10 @@ import org.apache.zookeeper.data.Stat;
 
 /**
  * The {@link Basics}, and what came after 3.4. It is compiled against the newest client, and runs with each from 3.5 on, as far as
- * the system property "version" says that the client has it. The members reap every 100 ms.
+ * the system property "minor" says that the client has it. The members reap every 100 ms.
  */
 final class Later extends Basics {
-    private final double version = Double.parseDouble(System.getProperty("version"));
+    private final int minor = Integer.getInteger("minor");
 
     private Later(String[] args) {
         super(args);
@@ -47,7 +47,7 @@ final class Later extends Basics {
         cases.run("removeWatches", this::removeWatches);
         super.run();
         cases.run("updateServerList", this::updateServerList);
-        if (version >= 3.6) {
+        if (minor >= 6) {
             cases.run("persistent watches", this::persistentWatches);
             cases.run("recursive watches", this::recursiveWatches);
             cases.run("persistent watches over a reconnect", this::persistentOverReconnect);
@@ -55,10 +55,10 @@ final class Later extends Basics {
             cases.run("getAllChildrenNumber", this::getAllChildrenNumber);
             cases.run("multi of reads", this::multiRead);
         }
-        if (version >= 3.7) {
+        if (minor >= 7) {
             cases.run("whoAmI", this::whoAmI);
         }
-        if (version >= 3.9) {
+        if (minor >= 9) {
             cases.run("kinds of watches on one path", this::kindsOnOnePath);
             cases.run("zxids of events", this::eventZxids);
             cases.run("netty", this::netty);
