@@ -63,6 +63,7 @@ func TestStalledRequestBodyClosesConnection(t *testing.T) {
 					t.Errorf("read the response: %v, Close = %v, want the connection to be closed",
 						err, resp.Close)
 				}
+				io.Copy(io.Discard, ours) // net/http lingers before it closes the connection
 				l.conns <- nil
 				<-served
 				server.Close()

@@ -2,4 +2,4 @@
 // github.com/strata-coord/strata. The module has no code.
 module github.com/strata-coord/strata/e2e/releases/testdata
 
-go 1.26.0
+go 1.27.0
