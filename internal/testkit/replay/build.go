@@ -59,7 +59,7 @@ func newBuilder(ctx context.Context, checkout, dir, userOverlay string) (*builde
 		_, err = b.goCommand(ctx, "build", "testing", "math/rand/v2", "crypto/internal/sysrand")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot make %s in %s deterministic: use Go 1.26, or adapt internal/testkit/replay/overlay:\n%w", version, installed, err)
+		return nil, fmt.Errorf("cannot make %s in %s deterministic: use Go 1.27, or adapt internal/testkit/replay/overlay:\n%w", version, installed, err)
 	}
 	return b, b.shrinkLimits(ctx, files)
 }

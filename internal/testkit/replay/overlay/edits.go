@@ -17,6 +17,8 @@ type edit struct {
 	oldCall, newCall string // the body must call oldCall, and calls newCall instead
 }
 
+const mapsDir = "internal/runtime/maps"
+
 // goEdits apply to GOROOT/src.
 var goEdits = []edit{
 	// The seed controls each bubble. A crash prints the digest too.
@@ -39,10 +41,12 @@ var goEdits = []edit{
 	{dir: "os", function: "nextRandom", oldCall: "runtime_rand", newCall: "replayNextName"},
 
 	// A map's order depends neither on the processor's AES instructions, nor on addresses.
-	{dir: "runtime", function: "alginit", first: "hashkey = [4]uintptr{1, 2, 3, 4}; return"},
-	{dir: "runtime", function: "memhashFallback", first: "return replayHash($1, $2, $3)"},
-	{dir: "runtime", function: "memhash32Fallback", first: "return replayHash($1, $2, 4)"},
-	{dir: "runtime", function: "memhash64Fallback", first: "return replayHash($1, $2, 8)"},
+	{dir: mapsDir, function: "AlgInit", first: "return"},
+	{dir: mapsDir, function: "memHashFallback", first: "return replayHash($1, $2, $3)"},
+	{dir: mapsDir, function: "memHash32Fallback",
+		first: "return replayHash(unsafe.Pointer(&$1), $2, 4)"},
+	{dir: mapsDir, function: "memHash64Fallback",
+		first: "return replayHash(unsafe.Pointer(&$1), $2, 8)"},
 
 	// Real time causes no preemption, no handoff in a system call, and no starvation mode of a
 	// mutex. Real timers do not fire during a bubble, and the garbage collector never runs.
@@ -90,10 +94,22 @@ func replayNextName() uint64 {
 }
 `
 
+// hashDeclaration makes the scheduler's hash function available to the map implementation. Without
+// go:noescape, hashing a key would allocate.
+const hashDeclaration = `package maps
+
+import "unsafe"
+
+//go:linkname replayHash runtime.replayHash
+//go:noescape
+func replayHash(p unsafe.Pointer, seed, size uintptr) uintptr
+`
+
 // additions returns the file that the overlay adds to each directory of GOROOT/src.
 func additions() map[string]string {
 	return map[string]string{
 		"runtime":                 scheduler,
+		mapsDir:                   hashDeclaration,
 		"os":                      nextName,
 		"sync":                    fromRuntime("sync", "replayPoint()"),
 		"testing":                 fromRuntime("testing", "replayBegin()", "replayStopPauses()"),
