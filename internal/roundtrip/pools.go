@@ -213,12 +213,12 @@ func copyTransport(base *http.Transport, serverName string) (*http.Transport, er
 		t.TLSClientConfig.ServerName = serverName
 	}
 
-	// Let net/http set up HTTP/2 anew. A copied hook would add connections to the pool of base, and
-	// a copy without a hook would offer the protocol but be unable to use it.
-	if hook := base.TLSNextProto["h2"]; hook != nil {
-		if !isStandardHTTP2(hook) {
-			return nil, cannotVerify(serverName, "Base has its own HTTP/2 implementation, whose settings cannot be copied: use http.Transport.HTTP2 and ForceAttemptHTTP2 instead of http2.ConfigureTransports")
-		}
+	if hasOwnHTTP2(base) {
+		return nil, cannotVerify(serverName, "Base has its own HTTP/2 implementation, whose settings cannot be copied: use http.Transport.HTTP2 and ForceAttemptHTTP2 instead of http2.ConfigureTransports")
+	}
+	// Let net/http set up HTTP/2 anew. With a copied hook, it would assume that the application has
+	// done so. Without one, the copy would offer the protocol but be unable to use it.
+	if base.TLSNextProto["h2"] != nil {
 		t.TLSNextProto, t.ForceAttemptHTTP2 = nil, true
 	}
 
@@ -234,14 +234,18 @@ func copyTransport(base *http.Transport, serverName string) (*http.Transport, er
 	return t, nil
 }
 
-// isStandardHTTP2 reports whether net/http has installed hook, which then has no settings other
-// than the fields of its http.Transport. It compares the hook's code with that of a new transport.
-// Whether Clone copies the hook does not show this: that depends only on whether TLSNextProto was
-// nil when the transport was first used.
-func isStandardHTTP2(hook func(string, *tls.Conn) http.RoundTripper) bool {
+// hasOwnHTTP2 reports whether t has HTTP/2 settings other than its exported fields. x/net/http2
+// registers such settings, which only an unexported field shows. Other implementations install a
+// hook, whose code differs from that of a new transport's hook.
+func hasOwnHTTP2(t *http.Transport) bool {
+	registered := reflect.ValueOf(t).Elem().FieldByName("h2Config")
+	if registered.IsValid() && !registered.IsZero() {
+		return true
+	}
 	var standard http.Transport
 	standard.CloseIdleConnections() // installs the hook
-	return reflect.ValueOf(hook).Pointer() == reflect.ValueOf(standard.TLSNextProto["h2"]).Pointer()
+	hook, standardHook := t.TLSNextProto["h2"], standard.TLSNextProto["h2"]
+	return hook != nil && reflect.ValueOf(hook).Pointer() != reflect.ValueOf(standardHook).Pointer()
 }
 
 // CloseIdleConnections closes the idle connections of all copies.

@@ -2,6 +2,7 @@ package roundtrip_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
@@ -138,6 +139,12 @@ func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 			return nil
 		},
 		"own HTTP/2": func(t *http.Transport) http.RoundTripper { http2.ConfigureTransports(t); return nil }, //nolint:staticcheck // applications still call it
+		"own HTTP/2 hook": func(t *http.Transport) http.RoundTripper {
+			t.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{
+				"h2": func(string, *tls.Conn) http.RoundTripper { return nil },
+			}
+			return nil
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withInstances(t, func(t *testing.T, x *instances) {
