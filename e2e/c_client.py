@@ -25,7 +25,8 @@ def build_tls_library(where):
     os.makedirs(generated, exist_ok=True)
     for command in (["java", "-cp", "/usr/share/java/zookeeper-jute.jar", "org.apache.jute.compiler.generated.Rcc", "-l", "c",
                      os.path.join(source, "zookeeper-jute", "src", "main", "resources", "zookeeper.jute")],
-                    ["cmake", "-S", library, "-B", where, "-DWANT_CPPUNIT=OFF", "-DWITH_CYRUS_SASL=OFF", "-DCMAKE_C_FLAGS=-w"],
+                    ["cmake", "-S", library, "-B", where, "-DWANT_CPPUNIT=OFF", "-DWITH_CYRUS_SASL=OFF",
+                     "-DCMAKE_C_FLAGS=-w '-DFIPS_mode()=0'"],  # OpenSSL 3 has removed this function
                     ["cmake", "--build", where, "--target", "zookeeper"]):
         subprocess.run(command, cwd=generated, stdout=subprocess.DEVNULL, check=True)
     for headers in glob.glob(os.path.join(library, "include", "*.h")) + glob.glob(os.path.join(generated, "*.h")):

@@ -84,7 +84,8 @@ def certificates():
     def openssl(*args, given=""):
         subprocess.run(["openssl", *args], cwd=here, input=given, text=True, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
-    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "365", "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem")
+    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "365", "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem",
+            "-addext", "keyUsage=critical,keyCertSign")  # Python rejects a CA without it
     for name in ("server", "joe", "ann"):
         openssl("req", "-newkey", "rsa:2048", "-nodes", "-subj", "/C=DE/O=Example/CN=" + name, "-keyout", name + ".key", "-out", name + ".csr")
         openssl("x509", "-req", "-in", name + ".csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "365",

@@ -2,6 +2,7 @@
 """kazoo's recipes on one member, and on three whose leader is killed; with the latest kazoo, and with Debian's older one; with and without TLS.   kazoo_recipes.py [CASE...]"""
 import json
 import os
+import subprocess
 import sys
 
 import harness

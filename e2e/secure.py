@@ -32,7 +32,8 @@ class Authority:
     def __init__(self, name="ca"):
         self.dir, self.serial = scratch(name), 100
         self.ca = self.path("ca.pem")
-        self.openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=" + name, "-keyout", self.path("ca.key"), "-out", self.ca)
+        self.openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=" + name, "-keyout", self.path("ca.key"), "-out", self.ca,
+                     "-addext", "keyUsage=critical,keyCertSign")  # Python rejects a CA without it
 
     def path(self, name):
         return os.path.join(self.dir, name)
@@ -131,7 +132,12 @@ def tls_without_client_certificates():
         until("the event over TLS", lambda: [e.path for e in seen] == ["/a"])
         # Without a CA there are no names of the scheme x509.
         fails(InvalidACLError, k.create, "/b", acl=[make_acl("x509", "CN=bob", all=True)])
-        assert k.command(b"ruok") == "imok"
+    # The command() of kazoo 2.11 fails over TLS, because it passes the port as the server name.
+    host, _, port = tls_address(m).rpartition(":")
+    ctx = ssl.create_default_context(cafile=a.ca)
+    with socket.create_connection((host, int(port)), timeout=10) as c, ctx.wrap_socket(c, server_hostname=host) as t:
+        t.sendall(b"ruok")
+        assert t.recv(100) == b"imok"
     stranger = Authority("stranger")
     fails(ssl.SSLError, serial, tls_address(m), stranger)
     until("the handshake that failed is warned of", lambda: "TLS handshake failed" in m.tail())
