@@ -90,7 +90,7 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) (err e
 	}
 
 	if len(args) > 0 {
-		_, err = io.WriteString(w, formatResults(lines))
+		_, err = io.WriteString(w, formatResults(lines, nil))
 	} else {
 		origin := fmt.Sprintf("Measured on %s at commit %s, against %s, on %s. The run took %.0f s.",
 			began.UTC().Format(time.DateOnly), os.Getenv("STRATA_BENCH_COMMIT"),

@@ -46,7 +46,7 @@ func TestResultsShowCostsGrowthLossesAndFailures(t *testing.T) {
 		{putRow, 10, map[string]cell{"strata": counted, "etcd": costs(4, 4, 2)}},
 		{putRow, 1000, map[string]cell{"strata": costs(9, 3, 1), "etcd": costs(4, 4, 2), "consul": failed}},
 		{dnsRow, 1, map[string]cell{"strata": failed, "consul": costs(2, 0, 2)}},
-	})
+	}, nil)
 
 	for _, want := range []string{
 		"In 3 comparisons, Strata needs at most half of the best peer's CPU time in 1, and more than that peer in 2.",
@@ -61,6 +61,29 @@ func TestResultsShowCostsGrowthLossesAndFailures(t *testing.T) {
 	} {
 		if !slices.Contains(strings.Split(got, "\n"), want) {
 			t.Errorf("the results lack the line\n%s\nin\n%s", want, got)
+		}
+	}
+}
+
+func TestNotesFollowTheTableOfTheirRow(t *testing.T) {
+	const putNote, dnsNote = "- `http-put`: Two\n  lines.\n", "- `dns-one`: One line.\n"
+	dnsRow := feature.Row{Interface: feature.DNS, Name: "one"}
+	got := formatTables([]line{{row: putRow, size: 10}, {row: putRow, size: 1000}, {row: dnsRow}},
+		parseNotes(dnsNote+"- `go-put`: Not measured.\n"+putNote))
+
+	const heading = " |\n\nWhat the profiles show:\n\n"
+	if want := heading + putNote + "\n## DNS"; !strings.Contains(got, want) {
+		t.Errorf("tables = %q, want them to contain %q", got, want)
+	}
+	if want := heading + dnsNote; !strings.HasSuffix(got, want) {
+		t.Errorf("tables = %q, want them to end with %q", got, want)
+	}
+}
+
+func TestEveryNoteNamesARow(t *testing.T) {
+	for id, note := range parseNotes(notes) {
+		if !slices.ContainsFunc(feature.Rows, func(r feature.Row) bool { return r.ID() == id }) {
+			t.Errorf("notes.txt: %q does not start with the ID of a row", note)
 		}
 	}
 }
