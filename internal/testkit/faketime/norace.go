@@ -1,5 +1,0 @@
-//go:build !race
-
-package faketime
-
-const raceDetector = false
