@@ -123,6 +123,7 @@ func (f *frontend) request(method, path, body string) (code int, text string) {
 		}
 		return w.Code, text
 	}
+	r.Body = io.NopCloser(strings.NewReader(body)) // the handler has consumed it
 	input := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route}
 	if err := openapi3filter.ValidateRequest(f.t.Context(), input); err != nil && w.Code/100 == 2 {
 		f.t.Errorf("%s %s %s returned %d, but violates the OpenAPI description: %v",

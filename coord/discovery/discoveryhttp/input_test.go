@@ -46,9 +46,18 @@ func TestEveryEndpointRefusesIgnoredInput(t *testing.T) {
 }
 
 func TestDrainAcceptsPythonBoolean(t *testing.T) {
-	withControlPlane(t, discoveryhttp.Config{}, func(_ *testing.T, f *frontend) {
+	withControlPlane(t, discoveryhttp.Config{}, func(t *testing.T, f *frontend) {
 		f.wantResponse(201, "", "PUT", api+"/a:1", "")
-		f.wantResponse(404, "", "PUT", api+"/b:1/drain?force=False", "")
-		f.wantResponse(200, "", "PUT", api+"/b:1/drain?force=True", "")
+		for _, c := range []struct {
+			force string
+			want  int
+		}{{"False", 404}, {"True", 200}} {
+			// OpenAPI has only lower-case booleans, so f.request would fail the test.
+			w := httptest.NewRecorder()
+			f.ServeHTTP(w, httptest.NewRequest(http.MethodPut, api+"/b:1/drain?force="+c.force, nil))
+			if w.Code != c.want {
+				t.Errorf("drain with force=%s = %d %s, want %d", c.force, w.Code, w.Body, c.want)
+			}
+		}
 	})
 }

@@ -61,6 +61,9 @@ type metadata map[string]string
 func (m *metadata) UnmarshalJSON(text []byte) error {
 	var values map[string]json.RawMessage
 	if err := json.Unmarshal(text, &values); err != nil || values == nil {
+		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			mismatch.Field = "metadata" // package json adds no path to the error of an Unmarshaler
+		}
 		return err
 	}
 	*m = make(metadata, len(values))

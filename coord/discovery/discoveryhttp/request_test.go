@@ -79,6 +79,7 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 			!strings.Contains(string(text), "read the request body") {
 			t.Errorf("body = %s, %v, want a read error", text, err)
 		}
+		io.Copy(io.Discard, ours) // net/http lingers before it closes the connection
 		l.conns <- nil
 		<-served
 		server.Close()
