@@ -67,7 +67,6 @@ type Handler struct {
 	awaited   awaitedServices
 	registrar *registrar
 	waiting   longpoll.Limit
-	polls     longpoll.Groups[pollKey, struct{}] // bodies holds their responses
 	bodies    bodyCache
 	indexes   indexCache
 

@@ -71,47 +71,33 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		h.stream(ctx, w, v, watcher)
 		return
 	}
-	if x.Index != 0 {
-		h.poll(ctx, v, watcher, x)
-	}
 	set := watcher.Set()
+	if x.Wait > 0 {
+		set = h.poll(ctx, v, watcher, x)
+	}
 	key := bodyKey{service: v.service, selection: v.selection.String()}
 	send(w, "application/json", h.bodies.get(key, set,
 		func() []byte { return encodeService(v.snapshot(set)) }))
 }
 
-// pollKey identifies the long polls that share a wait.
-type pollKey struct {
-	view  viewKey
-	index uint64
-}
-
-// poll waits until the view's content hash differs from the one that the client sent, or until the
-// timeout. The watcher remains valid for the whole group, because every member has it in use.
-func (h *Handler) poll(ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions) {
+// poll serves a long poll. It waits until the view's content hash differs from the one that the
+// client sent, or until the timeout, and returns the current instances.
+func (h *Handler) poll(
+	ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions,
+) *discovery.Set {
 	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
-	// The only errors are those of ctx, after which the response is due as well.
-	_, _ = h.polls.Do(ctx, pollKey{v.key(), x.Index}, longpoll.Work[struct{}]{
-		Wait: func(ctx context.Context) error {
-			h.waitForChange(ctx, v, watcher, x.Index)
-			return nil
-		},
-	})
-}
-
-func (h *Handler) waitForChange(ctx context.Context, v view, watcher *discovery.Watcher, index uint64) {
 	await := func(ctx context.Context, same bool) {
 		for change := range watcher.Changes(ctx) {
-			if (h.indexes.lookup(v, change.Set).index == index) == same {
+			if (h.indexes.lookup(v, change.Set).index == x.Index) == same {
 				return
 			}
 		}
 	}
 	switch current := h.indexes.lookup(v, watcher.Set()); {
-	case current.justReplaced(index):
-		return
-	case index != current.index:
+	case x.Index == 0, current.justReplaced(x.Index):
+		return watcher.Set()
+	case x.Index != current.index:
 		// The client's content hash is unknown here. It may come from a member that is ahead of
 		// this one or disagrees with it.
 		catchUp, cancel := context.WithTimeout(ctx, longpoll.CatchUpTime)
@@ -119,6 +105,7 @@ func (h *Handler) waitForChange(ctx context.Context, v view, watcher *discovery.
 		await(catchUp, true)
 	}
 	await(ctx, false)
+	return watcher.Set()
 }
 
 // stream sends a snapshot of the view and then its changes as server-sent events. Each event is
