@@ -205,6 +205,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
 	web.Handler = l.limitKeepAlive(h, s.admin.waiting)
+	web.ConnContext = withConn
 	web.ConnState = l.trackIdle
 	s.admin.accepting.Store(l)
 	s.work.Go(func() {

@@ -46,14 +46,12 @@ type adminListener struct {
 	log      *slog.Logger
 	accepted chan net.Conn
 	slots    chan struct{} // semaphore that limits the open connections, apart from waiters
-	conns    sync.Map      // the open *limitedConn, by the pointer that its LocalAddr returns
 	ctx      context.Context
 	cancel   context.CancelFunc // called by Close
 	work     sync.WaitGroup
 
-	mu     sync.Mutex
-	idle   list.List                  // the idle *limitedConn with a place, oldest first; guarded by mu
-	idleAt map[net.Conn]*list.Element // guarded by mu
+	mu   sync.Mutex
+	idle list.List // the idle *limitedConn with a place, oldest first; guarded by mu
 }
 
 func newAdminListener(
@@ -61,7 +59,7 @@ func newAdminListener(
 ) *adminListener {
 	a := &adminListener{
 		Listener: l, config: config, monitor: monitor, log: log, accepted: make(chan net.Conn),
-		slots: make(chan struct{}, maxConns), idleAt: make(map[net.Conn]*list.Element),
+		slots: make(chan struct{}, maxConns),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.useTurns(turns.NewNode())
@@ -93,7 +91,6 @@ func (a *adminListener) run() {
 			return
 		}
 		c := &limitedConn{TCPConn: tcp.(*net.TCPConn), listener: a}
-		a.conns.Store(c.LocalAddr(), c)
 		a.work.Go(func() { a.detectProtocol(c) })
 	}
 }
@@ -115,31 +112,42 @@ func (a *adminListener) takeSlot(warning *rate.Sometimes) bool {
 	}
 }
 
-// connOf returns the connection of a request, or nil if it is not an open one of this listener. The
-// listener may be nil.
-func (a *adminListener) connOf(r *http.Request) *limitedConn {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if a == nil || !ok {
-		return nil
+// connKey is the context key of a request's *limitedConn.
+type connKey struct{}
+
+// withConn implements http.Server.ConnContext.
+func withConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, unwrapConn(conn))
+}
+
+// connOf returns the connection of a request, or nil in an application's own HTTP server.
+func connOf(r *http.Request) *limitedConn {
+	c, _ := r.Context().Value(connKey{}).(*limitedConn)
+	return c
+}
+
+// unwrapConn returns the limitedConn below a connection that Accept has returned.
+func unwrapConn(conn net.Conn) *limitedConn {
+	if outer, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return unwrapConn(outer.NetConn())
 	}
-	found, _ := a.conns.Load(local)
-	c, _ := found.(*limitedConn)
+	c, _ := conn.(*limitedConn)
 	return c
 }
 
 // trackIdle implements http.Server.ConnState.
 func (a *adminListener) trackIdle(conn net.Conn, state http.ConnState) {
-	found, _ := a.conns.Load(conn.LocalAddr())
-	c, open := found.(*limitedConn)
-	idle := state == http.StateIdle && open && c.hasPlace()
+	c := unwrapConn(conn)
+	if !c.hasPlace() {
+		return
+	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if idle {
-		a.idleAt[conn] = a.idle.PushBack(c)
-	} else if e := a.idleAt[conn]; e != nil {
-		a.idle.Remove(e) // does nothing after closeIdle
-		delete(a.idleAt, conn)
+	if state == http.StateIdle {
+		c.idleEntry = a.idle.PushBack(c)
+	} else if c.idleEntry != nil {
+		a.idle.Remove(c.idleEntry) // does nothing if it has already been removed
 	}
 }
 
@@ -166,7 +174,7 @@ func (a *adminListener) closeIdle() bool {
 func (a *adminListener) limitKeepAlive(next http.Handler, waiting *waiters) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		crowded := len(a.slots)-int(waiting.inSlots.Load()) > cap(a.slots)*3/8
-		if c := a.connOf(r); crowded && c != nil && !c.hasPlace() {
+		if crowded && !connOf(r).hasPlace() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)
@@ -243,7 +251,8 @@ func (a *adminListener) wait() { a.work.Wait() }
 // descriptor, until it is closed. With a place that has no descriptor, it keeps its slot.
 type limitedConn struct {
 	*net.TCPConn
-	listener *adminListener
+	listener  *adminListener
+	idleEntry *list.Element // its latest entry in listener.idle; guarded by listener.mu
 
 	mu      sync.Mutex
 	waiters *waiters // set with place; guarded by mu
@@ -284,7 +293,6 @@ func (c *limitedConn) hasPlace() bool {
 func (c *limitedConn) Close() error {
 	err := c.TCPConn.Close()
 	c.listener.monitor.Remove(c)
-	c.listener.conns.Delete(c.LocalAddr())
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -308,3 +316,6 @@ type peekedConn struct {
 }
 
 func (p *peekedConn) Read(b []byte) (int, error) { return p.r.Read(b) }
+
+// NetConn returns the underlying connection.
+func (p *peekedConn) NetConn() net.Conn { return p.limitedConn }

@@ -128,7 +128,7 @@ func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if c := a.accepting.Load().connOf(r); c != nil {
+		if c := connOf(r); c != nil {
 			if err := c.takePlace(a.waiting, r); err != nil {
 				w.Header().Set("Connection", "close")
 				httpjson.Error(w, err)
