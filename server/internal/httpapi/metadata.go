@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,8 +15,7 @@ import (
 // rules, rate limits and releases regardless of their ACLs. Such a caller may also write
 // nothing else below /zookeeper, such as a quota, even at an agent that is a super user.
 func checkMetadataAccess(r *http.Request) error {
-	q := r.URL.Query()
-	path := cmp.Or(q.Get("path"), q.Get("below"))
+	path := cmp.Or(httpinput.Param(r, "path"), httpinput.Param(r, "below"))
 	reserved := tiers.OwnPath
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		reserved = "/zookeeper"
