@@ -70,6 +70,9 @@ func flagList(flags *pflag.FlagSet) string {
 		if list, ok := f.Value.(pflag.SliceValue); ok && len(f.DefValue) > helpWidth/2 {
 			clone.DefValue = strings.Join(list.GetSlice(), " ") // spaces allow line breaks
 		}
+		if f.Value.Type() == "bool" {
+			clone.Value = struct{ pflag.Value }{f.Value} // otherwise pflag appends "[=true|false]"
+		}
 		reflowed.AddFlag(&clone)
 	})
 	return reflowed.FlagUsagesWrapped(helpWidth)
