@@ -179,6 +179,36 @@ func TestIdleConnectionYieldsItsPlace(t *testing.T) {
 	}
 }
 
+func TestConnectionThatWaitsAgainKeepsItsPlace(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	srv.admin.waiting.fitMemory(1)
+	const poll = "/v1/services/api?index=0"
+	for range srv.admin.waiting.minPlaces {
+		c := newAdminClient(t, srv)
+		c.send("GET", poll, "").expect(200)
+		_, err := c.send("GET", "/v1/services/api", "", "Accept: text/event-stream").responses.Peek(1)
+		mustDo(t, "start a stream", err)
+	}
+	newAdminClient(t, srv).send("GET", poll, "").expect(503)
+}
+
+func TestConnectionWithPlaceStaysOpenAtCrowdedListener(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	poller := newAdminClient(t, srv)
+	poller.send("GET", "/v1/services/api?index=0", "").expect(200)
+	for range adminConnections() / 2 {
+		dialAdmin(t, srv.Addrs().Admin)
+	}
+	if _, closes := newAdminClient(t, srv).send("GET", "/healthz", "").expect(200); !closes {
+		t.Fatal("a connection without a place stays open, want it closed")
+	}
+	if _, closes := poller.send("GET", "/healthz", "").expect(200); closes {
+		t.Error("a connection with a place is closed, want it kept")
+	}
+}
+
 func TestOrdinaryRequestIsCountedAfterPollOnItsConnection(t *testing.T) {
 	t.Parallel()
 	srv := start(t, openNode(t, memberConfig(t)),
@@ -251,6 +281,7 @@ func TestOnlyPollsStreamsAndLockRequestsWait(t *testing.T) {
 		{"GET", "/v1/services/api?index=1", "", true},
 		{"GET", "/v1/services/api", "text/event-stream", true},
 		{"POST", "/v1/locks/holder", "", true},
+		{"POST", "/v1/locks/holder?wait=5s", "", true},
 		{"POST", "/v1/locks/holder?wait=0s", "", false},
 		{"PUT", "/v1/locks/holder", "", false},
 		{"DELETE", "/v1/locks/holder", "", false},

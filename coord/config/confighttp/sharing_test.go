@@ -192,6 +192,59 @@ func TestDifferentPollsTakeTurnsButStalledReadsBlockNone(t *testing.T) {
 	})
 }
 
+func TestFinishedReadsReturnTheirTurns(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, _, _ := newCountingFixture(t, "value")
+		began := time.Now()
+		for range 300 { // more than there are turns
+			f.send(http.MethodGet, "value?index=0", "")
+		}
+		if took := time.Since(began); took != 0 {
+			t.Errorf("polls with an outdated index took %v, want no delay", took)
+		}
+	})
+}
+
+// watchHook calls before ahead of each AddWatch, which fails with its error.
+type watchHook struct {
+	tiers.Tier
+	before func() error
+}
+
+func (h watchHook) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	if err := h.before(); err != nil {
+		return err
+	}
+	return h.Tier.AddWatch(path, scope, w)
+}
+
+func TestPollReportsChangeJustBeforeItsWatchImmediately(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, _, poll := newCountingFixture(t, "value")
+		f.handler = confighttp.New(confighttp.Config{Node: node{watchHook{f.tree, func() error {
+			f.change("put")
+			return nil
+		}}}})
+		began := time.Now()
+		w := f.send(http.MethodGet, poll, "")
+		if took := time.Since(began); took != 0 || !strings.Contains(w.Body.String(), `"version":1`) {
+			t.Errorf("poll = %s after %v, want version 1 immediately", w.Body, took)
+		}
+	})
+}
+
+// The unchanged value would make the client poll in a busy loop.
+func TestPollFailsIfItsWatchIsRefused(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, _, poll := newCountingFixture(t, "value")
+		refuse := func() error { return tiers.ErrUnavailable }
+		f.handler = confighttp.New(confighttp.Config{Node: node{watchHook{f.tree, refuse}}})
+		if w := f.send(http.MethodGet, poll, ""); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("poll = %d %s, want 503", w.Code, w.Body)
+		}
+	})
+}
+
 func TestEqualPollsShareErrorResponse(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		f, _, poll := newCountingFixture(t, "values")
