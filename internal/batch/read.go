@@ -37,14 +37,10 @@ func Read(ctx context.Context, t tiers.Tier, q tiers.Query) iter.Seq2[int, tiers
 	return reader{tier: t, query: q, window: 1}.all(ctx)
 }
 
-// ReadAll returns the results of [Read]. They are all in memory anyway, so it sends single reads
-// concurrently.
-func ReadAll(ctx context.Context, t tiers.Tier, q tiers.Query) []tiers.PartResult {
-	results := make([]tiers.PartResult, len(q.Parts))
-	for i, r := range (reader{tier: t, query: q, window: readWindow}).all(ctx) {
-		results[i] = r
-	}
-	return results
+// ReadAll is like [Read], for a caller that keeps all results in memory. It therefore sends single
+// reads concurrently.
+func ReadAll(ctx context.Context, t tiers.Tier, q tiers.Query) iter.Seq2[int, tiers.PartResult] {
+	return reader{tier: t, query: q, window: readWindow}.all(ctx)
 }
 
 // Follow is like [Read], but uses tiers.FollowParts, which rate limits do not delay.
@@ -124,15 +120,15 @@ func (r reader) readStats(ctx context.Context, parts []tiers.Part) []tiers.PartR
 	return r.send(ctx, parts)
 }
 
-// readContents returns the results of the first parts, given their stats. It rereads only the
-// znodes that have data or children to return. It returns no results if that fails.
+// readContents returns the results of the first parts, which replace their stats. It rereads only
+// the znodes that have data or children to return. It returns no results if that fails.
 func (r reader) readContents(
 	ctx context.Context, parts []tiers.Part, stats []tiers.PartResult,
 ) []tiers.PartResult {
 	size := func(i int) int { return contentSize(parts[i].Want, &stats[i]) }
-	results := slices.Clone(stats[:fitting(len(stats), maxResultBytes, size)])
-	var indexes []int
-	var needed []tiers.Part
+	results := stats[:fitting(len(stats), maxResultBytes, size)]
+	indexes := make([]int, 0, len(results))
+	needed := make([]tiers.Part, 0, len(results))
 	for i := range results {
 		if size(i) > 0 {
 			indexes, needed = append(indexes, i), append(needed, parts[i])
@@ -142,8 +138,8 @@ func (r reader) readContents(
 		return results
 	}
 	contents := r.send(ctx, needed)
-	if contents == nil {
-		return nil
+	if contents == nil || len(contents) == len(results) {
+		return contents
 	}
 	for n, i := range indexes {
 		results[i] = contents[n]

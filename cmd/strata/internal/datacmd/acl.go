@@ -185,10 +185,13 @@ func (c *aclCommand) walk(
 	ctx context.Context, t tiers.Tier, root string, visit func(paths []string) []error,
 ) (visited int, denied []string, err error) {
 	list := func(paths []string) []tiers.PartResult {
-		if !c.recursive {
-			return make([]tiers.PartResult, len(paths))
+		results := make([]tiers.PartResult, len(paths))
+		if c.recursive {
+			for i, r := range readAll(ctx, t, tiers.Query{Want: tiers.WantChildren, Fresh: true}, paths) {
+				results[i] = r
+			}
 		}
-		return readAll(ctx, t, tiers.Query{Want: tiers.WantChildren, Fresh: true}, paths)
+		return results
 	}
 	paths, denied, err := walkTree(root, aclBatchSize, func(paths []string) (results []visitResult) {
 		before := list(paths)

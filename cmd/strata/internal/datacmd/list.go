@@ -68,7 +68,9 @@ func (c *listCommand) listDescendants(
 	}
 	defer cli.ReportHidden(cmd, len(denied))
 	paths = paths[1:]
-	slices.SortFunc(paths, compareDepthFirst)
+	slices.SortFunc(paths, func(a, b string) int {
+		return compareDepthFirst(a[len(root):], b[len(root):])
+	})
 	return c.print(cmd, paths, struct {
 		Path        string   `json:"path"`
 		Descendants []string `json:"descendants"`
@@ -97,9 +99,8 @@ func (c *listCommand) print(cmd *cobra.Command, lines []string, record any) erro
 	if c.Output == "json" {
 		return cli.PrintJSONLine(cmd.OutOrStdout(), record)
 	}
-	var text strings.Builder
-	for _, line := range lines {
-		text.WriteString(line + "\n")
+	if len(lines) == 0 {
+		return nil
 	}
-	return cli.PrintText(cmd.OutOrStdout(), text.String())
+	return cli.PrintText(cmd.OutOrStdout(), strings.Join(lines, "\n")+"\n")
 }

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
+	"iter"
+	"slices"
+	"strings"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/batch"
@@ -24,9 +26,12 @@ type visitResult struct {
 }
 
 // readAll reads the same information from each znode. q supplies the options of the reads.
-func readAll(ctx context.Context, t tiers.Tier, q tiers.Query, paths []string) []tiers.PartResult {
-	for _, p := range paths {
-		q.Parts = append(q.Parts, tiers.Part{Path: p, Want: q.Want})
+func readAll(
+	ctx context.Context, t tiers.Tier, q tiers.Query, paths []string,
+) iter.Seq2[int, tiers.PartResult] {
+	q.Parts = make([]tiers.Part, len(paths))
+	for i, p := range paths {
+		q.Parts[i] = tiers.Part{Path: p, Want: q.Want}
 	}
 	return batch.ReadAll(ctx, t, q)
 }
@@ -35,13 +40,14 @@ func readAll(ctx context.Context, t tiers.Tier, q tiers.Query, paths []string) [
 func listEach(
 	ctx context.Context, t data.Tree, visit func(path string, names []string, err error) visitResult,
 ) func(paths []string) []visitResult {
-	return func(paths []string) (results []visitResult) {
+	return func(paths []string) []visitResult {
 		if len(paths) == 1 { // includes the root, whose errors data.Children explains
 			names, err := data.Children(ctx, t, paths[0])
 			return []visitResult{visit(paths[0], names, err)}
 		}
+		results := make([]visitResult, len(paths))
 		for i, r := range readAll(ctx, t.Tier(), tiers.Query{Want: tiers.WantChildren}, paths) {
-			results = append(results, visit(paths[i], r.View.Children, r.Err))
+			results[i] = visit(paths[i], r.View.Children, r.Err)
 		}
 		return results
 	}
@@ -59,6 +65,7 @@ func walkTree(
 	for queue := []string{root}; len(queue) > 0 && err == nil; {
 		paths := queue[:min(len(queue), batchSize)]
 		queue = queue[len(paths):]
+		visited = slices.Grow(visited, len(paths)+len(queue))
 		for i, r := range visit(paths) {
 			if r.visitErr == nil {
 				visited = append(visited, paths[i])
@@ -73,7 +80,7 @@ func walkTree(
 				}
 			}
 			for _, name := range r.children {
-				queue = append(queue, path.Join(paths[i], name))
+				queue = append(queue, strings.TrimSuffix(paths[i], "/")+"/"+name)
 			}
 		}
 	}

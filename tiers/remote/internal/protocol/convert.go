@@ -90,6 +90,7 @@ func (a *Response) Decode() (tiers.Receipt, error) {
 		Zxid: tiers.Zxid(a.Zxid), Write: a.Write.Decode(), View: a.View.decode(),
 		Seq: tiers.Seq(a.Seq), Decided: tiers.Seq(a.Decided),
 	}
+	r.Results = slices.Grow(r.Results, len(a.Results))
 	for i := range a.Results {
 		x := &a.Results[i]
 		r.Results = append(r.Results, tiers.Result{

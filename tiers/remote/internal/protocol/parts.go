@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"slices"
+
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,6 +27,7 @@ type PartResult struct {
 }
 
 func encodeParts(parts []tiers.Part) (to []Part) {
+	to = slices.Grow(to, len(parts))
 	for _, p := range parts {
 		to = append(to, Part{Path: p.Path, Want: uint8(p.Want)})
 	}
@@ -32,6 +35,7 @@ func encodeParts(parts []tiers.Part) (to []Part) {
 }
 
 func decodeParts(parts []Part) (to []tiers.Part) {
+	to = slices.Grow(to, len(parts))
 	for _, p := range parts {
 		to = append(to, tiers.Part{Path: p.Path, Want: tiers.Want(p.Want)})
 	}
