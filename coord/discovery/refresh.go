@@ -33,6 +33,9 @@ const (
 	// asks again.
 	queryPausePerLoss = time.Millisecond
 	fewLosses         = 256
+	// instanceReaders is the number of goroutines that read a service's instances. Each reads several,
+	// because growing a new goroutine's stack costs more than a read from memory.
+	instanceReaders = 32
 )
 
 // refresh applies the collected events and publishes the result. On error it changes nothing and
@@ -128,8 +131,10 @@ func (w *Watcher) read(
 		return nil, nil
 	}
 	instances := make([]*Instance, len(pending))
-	if err := steps.Each(len(pending), func(n int) (err error) {
-		instances[n], err = readInstance(ctx, w.tier, w.dir, pending[n])
+	if err := steps.Each(min(len(pending), instanceReaders), func(first int) (err error) {
+		for n := first; n < len(pending) && err == nil; n += instanceReaders {
+			instances[n], err = readInstance(ctx, w.tier, w.dir, pending[n])
+		}
 		return err
 	}); err != nil {
 		return nil, err
