@@ -266,6 +266,23 @@ func TestRemovedPredecessorIsNoLastResort(t *testing.T) {
 	})
 }
 
+func TestMarkingRegistrationWithoutPredecessorIsStarting(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member()
+		defer m.Leave()
+		var up atomic.Bool
+		up.Store(true)
+		check := switchedCheck(&up)
+		check.Mark, check.Passes = true, 2
+		defer unregister(t, m.register(t, discovery.Instance{Addr: "a:1", Check: check}))
+		i, err := discovery.Get(t.Context(), m, service, "a:1")
+		requireNoError(t, err)
+		if i.State != discovery.Starting {
+			t.Errorf("state after the first probe = %v, want starting", i.State)
+		}
+	})
+}
+
 // sessionNode is a discovery.Node whose session the test sets. It has none while that has ended.
 type sessionNode struct {
 	discovery.Reader
@@ -279,17 +296,19 @@ func (n *sessionNode) Session(context.Context) (*session.Session, error) {
 	return nil, tiers.ErrSessionExpired
 }
 
+// open gives n a new session.
+func (n *sessionNode) open(t *testing.T, f *lossFixture) *session.Session {
+	s, err := f.Node(0).NewSession(t.Context(), 20*time.Second)
+	requireNoError(t, err)
+	n.current.Store(s)
+	return s
+}
+
 // A client gives its session up before the cluster expires it, so the znode still exists.
 func TestFailingRegistrationRemovesZnodeOfItsLostSession(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		node := &sessionNode{Reader: f.Node(0)}
-		open := func() *session.Session {
-			s, err := f.Node(0).NewSession(t.Context(), 20*time.Second)
-			requireNoError(t, err)
-			node.current.Store(s)
-			return s
-		}
-		lost := open()
+		lost := node.open(t, f)
 		var up atomic.Bool
 		up.Store(true)
 		r, err := discovery.Register(t.Context(), node, f.dir,
@@ -300,7 +319,7 @@ func TestFailingRegistrationRemovesZnodeOfItsLostSession(t *testing.T) {
 		requireNoError(t, lost.Abandon(t.Context(), tiers.ErrClosed))
 		up.Store(false)
 		<-time.After(2 * time.Second)
-		f.sessions["next"] = open()
+		f.sessions["next"] = node.open(t, f)
 		<-time.After(30 * time.Second)
 		f.expect("")
 		if r.CheckErr() == nil {
@@ -313,5 +332,30 @@ func TestFailingRegistrationRemovesZnodeOfItsLostSession(t *testing.T) {
 		if err := r.CheckErr(); err != nil {
 			t.Errorf("CheckErr() = %v after a recovery, want nil", err)
 		}
+	})
+}
+
+func TestFailingRegistrationKeepsSuccessorOfItsLostSession(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		node := &sessionNode{Reader: f.Node(0)}
+		lost := node.open(t, f)
+		var up atomic.Bool
+		up.Store(true)
+		r, err := discovery.Register(t.Context(), node, f.dir,
+			discovery.Instance{ID: "a", Addr: "a.example:80", Check: switchedCheck(&up)})
+		requireNoError(t, err)
+		defer unregister(t, r)
+
+		requireNoError(t, lost.Abandon(t.Context(), tiers.ErrClosed))
+		up.Store(false)
+		<-time.After(2 * time.Second)
+		successor, err := discovery.Register(t.Context(), f.agent, f.dir,
+			discovery.Instance{ID: "a", Addr: "a.example:80"})
+		requireNoError(t, err)
+		successor.Abandon() // so that it would not recreate its znode
+		<-time.After(time.Second)
+		f.sessions["next"] = node.open(t, f)
+		<-time.After(30 * time.Second)
+		f.expect("a")
 	})
 }

@@ -3,6 +3,7 @@ package limits_test
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // fill creates dir with n children, and returns a query that lists each child.
@@ -107,5 +109,24 @@ func TestConcurrentRecursiveDeletesFitWriteQueue(t *testing.T) {
 			})
 		}
 		work.Wait()
+	})
+}
+
+func TestBatchIsRefusedBeforeAndAfterLimitIsExhausted(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		gate := new(limits.Gate)
+		if err := gate.Set([]limits.Limit{{Path: "/a", Op: "read", Rate: 5}}); err != nil {
+			t.Fatal(err)
+		}
+		tree := memtier.New(memtier.Options{})
+		defer tree.Close()
+		limited := limits.Over(tree, gate, netip.MustParseAddr("10.0.0.1"), "")
+		q := tiers.Query{Path: "/a", Want: tiers.WantParts, Waits: true, Splittable: true,
+			Parts: []tiers.Part{{Path: "/a", Want: tiers.WantData}}}
+		for i := range 100 {
+			if _, err := limited.Read(t.Context(), q); !errors.Is(err, tiers.ErrBadArguments) {
+				t.Fatalf("batch %d = %v, want ErrBadArguments", i, err)
+			}
+		}
 	})
 }

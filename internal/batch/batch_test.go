@@ -261,3 +261,18 @@ func TestWriteSeparatesZnodesWithChildren(t *testing.T) {
 		t.Errorf("Write below a protected parent = %v, want %v", errs, want)
 	}
 }
+
+// Rate limits delay a Read.
+func TestFollowOfOnePartSendsNoRead(t *testing.T) {
+	r := newRecorder(t, memtier.Options{})
+	r.create(t, "/a", "value", tiers.OpenACL)
+	q := tiers.Query{Parts: []tiers.Part{{Path: "/a", Want: tiers.WantData}}}
+	for _, got := range batch.Follow(t.Context(), r, q) {
+		if got.Err != nil || string(got.View.Data) != "value" {
+			t.Errorf("Follow = %q, %v, want the value", got.View.Data, got.Err)
+		}
+	}
+	if r.reads != 0 {
+		t.Errorf("Follow called Read %d times, want 0", r.reads)
+	}
+}
