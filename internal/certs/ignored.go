@@ -6,6 +6,8 @@ import (
 	"encoding/pem"
 	"regexp"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // This file reports the parts of a CA file that look like a certificate or a revocation, but have
@@ -43,19 +45,19 @@ func (r *Revocations) checkBlock(block *pem.Block, file unparsed, offset int) {
 
 // unparsedForms lists the forms of content that are reported. The first that matches applies.
 var unparsedForms = []struct {
-	pattern *regexp.Regexp
+	pattern func() *regexp.Regexp
 	problem string
 }{
 	// U+FFFE is the mark of appended text with the other byte order.
-	{regexp.MustCompile(`[\x00-\x08\x0e-\x19\x{fffe}]`),
+	{lazyre.New(`[\x00-\x08\x0e-\x19\x{fffe}]`),
 		"is neither text in the file's encoding nor a CRL in DER: convert it to PEM, and save the file as UTF-8"},
-	{regexp.MustCompile(`(?im)^[^#\n]*?(-{3}|[–—]) ?(BEGIN|END) `),
+	{lazyre.New(`(?im)^[^#\n]*?(-{3}|[–—]) ?(BEGIN|END) `),
 		"is a PEM block that is incomplete, not base64, or not at the start of a line: replace it"},
 	// The shortest revocation, an Ed25519 key, has 60 characters. Like all DER sequences, it starts
 	// with M. Other text must be longer than a SHA-512 fingerprint in hexadecimal.
-	{regexp.MustCompile(`(?m)^[ \t\x{feff}]*(M([\w+/-]\r?\n?){55}|([\w+/]\r?\n?){130})`),
+	{lazyre.New(`(?m)^[ \t\x{feff}]*(M([\w+/-]\r?\n?){55}|([\w+/]\r?\n?){130})`),
 		`is base64 or hexadecimal without PEM's BEGIN and END lines: convert it to PEM`},
-	{regexp.MustCompile(`(?im)^[ \t]*<(!doctype|html|\?xml)`),
+	{lazyre.New(`(?im)^[ \t]*<(!doctype|html|\?xml)`),
 		"is a web page, probably from a failed download: replace it"},
 }
 
@@ -69,7 +71,7 @@ func (r *Revocations) checkUnparsed(file unparsed) {
 		rest = append(append(rest, bytes.TrimRight(line, " \n")...), '\n')
 	}
 	for _, form := range unparsedForms {
-		if at := form.pattern.FindIndex(rest); at != nil {
+		if at := form.pattern().FindIndex(rest); at != nil {
 			r.report("the content at line %d %s", rest.line(at[0]), form.problem)
 			return
 		}

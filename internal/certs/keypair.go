@@ -6,7 +6,8 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // ErrEncryptedKey indicates a PEM private key that is protected by a passphrase.
@@ -15,7 +16,7 @@ var ErrEncryptedKey = errors.New(`the private key is encrypted: decrypt it with 
 // certificateStart matches the first line of a certificate that is not commented out with "#" or
 // ";". A marker after other text is prose, unless the base64 of a certificate follows, which starts
 // with "MI".
-var certificateStart = regexp.MustCompile(`(?m)^([ \t]*-+BEGIN CERTIFICATE-|[^#;\n]*-BEGIN CERTIFICATE-(\W|\\[rn])*MI)`)
+var certificateStart = lazyre.New(`(?m)^([ \t]*-+BEGIN CERTIFICATE-|[^#;\n]*-BEGIN CERTIFICATE-(\W|\\[rn])*MI)`)
 
 // KeyPair is like [tls.X509KeyPair], but accepts the encodings of [textfile.Normalize], and returns
 // ErrEncryptedKey if that is the cause of a failure. It also fails if a certificate of the chain is
@@ -40,7 +41,7 @@ func KeyPair(cert, key []byte) (tls.Certificate, error) {
 // chain that was parsed from it, or 0 if there is none.
 func findSkippedCertificate(file []byte, chain [][]byte) int {
 	file = bytes.ReplaceAll(file, []byte{0}, nil) // to find UTF-16 without a mark too
-	starts := certificateStart.FindAllIndex(file, -1)
+	starts := certificateStart().FindAllIndex(file, -1)
 	for i, start := range starts {
 		end := len(file)
 		if i+1 < len(starts) {

@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // BytesFlag is a pflag.Value that stores a byte count of at most Max in Value.
@@ -36,7 +37,7 @@ func (b BytesFlag) Set(text string) error {
 }
 
 var (
-	sized = regexp.MustCompile(`(?i)^(-?\d{1,32}(?:\.\d{1,32})?)\s*(?:b|([kmgt])(i?b?))?$`)
+	sized = lazyre.New(`(?i)^(-?\d{1,32}(?:\.\d{1,32})?)\s*(?:b|([kmgt])(i?b?))?$`)
 	// errSize describes the accepted syntax.
 	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or 1.5GB")
 )
@@ -45,7 +46,7 @@ var (
 // KB is 1000. A number with one of these units may have a fraction, and is rounded up to whole
 // bytes, so that a small size never becomes 0, which often means "unlimited".
 func ParseBytes(text string) (int64, error) {
-	m := sized.FindStringSubmatch(strings.TrimSpace(text))
+	m := sized().FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
 		return 0, errSize
 	}

@@ -3,13 +3,14 @@ package confparse
 import (
 	"errors"
 	"math"
-	"regexp"
 	"time"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 var (
 	// withDays matches the sign, the days and the remaining units of a duration.
-	withDays = regexp.MustCompile(`^([-+]?)([\d.]+)d([\d.].*[a-z])?$`)
+	withDays = lazyre.New(`^([-+]?)([\d.]+)d([\d.].*[a-z])?$`)
 	// errDuration describes the accepted syntax.
 	errDuration = errors.New("want a duration with a unit of ms, s, m, h or d, such as 2s or 1d")
 )
@@ -18,7 +19,7 @@ var (
 // or "1d12h". A day is 24 hours.
 func ParseDuration(text string) (time.Duration, error) {
 	sign, days, rest := "", "0", text
-	if m := withDays.FindStringSubmatch(text); m != nil {
+	if m := withDays().FindStringSubmatch(text); m != nil {
 		sign, days, rest = m[1], m[2], m[3]+"0s"
 	}
 	hours, daysErr := time.ParseDuration(days + "h")

@@ -1,16 +1,17 @@
 package confparse
 
 import (
-	"regexp"
 	"strconv"
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // plainText matches text without YAML syntax. Unless it is a path or an IPv4 address, it starts
 // with a letter, because the versions of YAML have many different notations for numbers.
-var plainText = regexp.MustCompile(`^(\pL|\.{0,2}/|(\d+\.){3}\d)[\pL\pN/._:=,@+-]*$`)
+var plainText = lazyre.New(`^(\pL|\.{0,2}/|(\d+\.){3}\d)[\pL\pN/._:=,@+-]*$`)
 
 // FormatYAMLString returns a scalar on one line that YAML parsers read as the string text.
 //
@@ -20,7 +21,7 @@ func FormatYAMLString(text string) string {
 	switch {
 	case !utf8.ValidString(text):
 		return `"` + text + `"`
-	case plainText.MatchString(text) && !token.IsNeedQuoted(text):
+	case plainText().MatchString(text) && !token.IsNeedQuoted(text):
 		return text
 	}
 	return strconv.Quote(text) // YAML has all of Go's escapes

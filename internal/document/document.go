@@ -12,8 +12,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 
+	"github.com/strata-coord/strata/internal/lazyre"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
@@ -120,7 +120,7 @@ func ReadText(data []byte) ([]byte, error) {
 }
 
 // tomlLine matches a line that can start a TOML document but not a YAML mapping.
-var tomlLine = regexp.MustCompile(
+var tomlLine = lazyre.New(
 	`^(\[\[?[^\[\],:]+\]\]?\s*(#.*)?|[\w.-]+\s*=.*|"[^"]*"\s*=.*|'[^']*'\s*=.*)$`)
 
 // detect chooses a format by the first significant line. It never chooses DotEnv, which would
@@ -137,7 +137,7 @@ func detect(text []byte) Format {
 		line = bytes.TrimSpace(line)
 		switch {
 		case len(line) == 0 || line[0] == '#':
-		case tomlLine.Match(line):
+		case tomlLine().Match(line):
 			return TOML
 		default:
 			return YAML

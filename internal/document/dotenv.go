@@ -3,19 +3,20 @@ package document
 import (
 	"bytes"
 	"errors"
-	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 var (
-	dotEnvName = regexp.MustCompile(
+	dotEnvName = lazyre.New(
 		`^(?:export[ \t]+)?([\pL\pN_.]+(?: +[\pL\pN_.]+)*)[\t\p{Zs}]*[=:]`)
-	dotEnvSpace = regexp.MustCompile(`^[\t\p{Zs}]*`)
+	dotEnvSpace = lazyre.New(`^[\t\p{Zs}]*`)
 	// A comment in place of a value needs a space on both sides of its "#", unlike "A= #fff".
-	dotEnvOnlyComment = regexp.MustCompile(`^[\t\p{Zs}]+#(?:[\s\p{Zs}]|$)`)
-	dotEnvComment     = regexp.MustCompile(`[\t\p{Zs}]#`)
-	dotEnvReference   = regexp.MustCompile(`^\$(?:\{[A-Z0-9_]+\}|[A-Z0-9_]+)`)
+	dotEnvOnlyComment = lazyre.New(`^[\t\p{Zs}]+#(?:[\s\p{Zs}]|$)`)
+	dotEnvComment     = lazyre.New(`[\t\p{Zs}]#`)
+	dotEnvReference   = lazyre.New(`^\$(?:\{[A-Z0-9_]+\}|[A-Z0-9_]+)`)
 )
 
 // parseDotEnv parses NAME=value lines. The last assignment to a name wins.
@@ -31,13 +32,13 @@ func parseDotEnv(d *Document) error {
 			continue
 		}
 		offset := len(d.text) - len(rest)
-		line, name := lines.lineAt(offset), dotEnvName.FindSubmatch(rest)
+		line, name := lines.lineAt(offset), dotEnvName().FindSubmatch(rest)
 		if name == nil {
 			return &Error{Line: line, Err: errors.New("want NAME=value")}
 		}
 		rest = rest[len(name[0]):]
-		if !dotEnvOnlyComment.Match(rest) { // otherwise an edit must keep the space before the "#"
-			rest = rest[len(dotEnvSpace.Find(rest)):]
+		if !dotEnvOnlyComment().Match(rest) { // otherwise an edit must keep the space before the "#"
+			rest = rest[len(dotEnvSpace().Find(rest)):]
 		}
 		raw, closed := scanDotEnvValue(rest)
 		if !closed {
@@ -60,7 +61,7 @@ func parseDotEnv(d *Document) error {
 func scanDotEnvValue(text []byte) (raw []byte, closed bool) {
 	if len(text) == 0 || text[0] != '"' && text[0] != '\'' {
 		raw, _, _ = bytes.Cut(text, []byte("\n"))
-		if at := dotEnvComment.FindIndex(raw); at != nil {
+		if at := dotEnvComment().FindIndex(raw); at != nil {
 			raw = raw[:at[0]]
 		}
 		return bytes.TrimRightFunc(raw, unicode.IsSpace), true
@@ -89,7 +90,7 @@ func expandDotEnvValue(s string, defined *Node, limit int) string {
 	for i := 0; i < len(s) && out.Len() <= limit; i++ {
 		c := s[i]
 		if c == '$' {
-			reference := dotEnvReference.FindString(s[i:])
+			reference := dotEnvReference().FindString(s[i:])
 			if n := defined.Get(strings.Trim(reference, "${}")); n != nil {
 				out.WriteString(n.Text)
 				i += len(reference) - 1
@@ -113,12 +114,12 @@ func expandDotEnvValue(s string, defined *Node, limit int) string {
 var (
 	dotEnvEscaper = strings.NewReplacer(
 		`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "$", `\$`, "`", "\\`")
-	dotEnvInteger = regexp.MustCompile(`^(0|-?[1-9]\d*)$`)
+	dotEnvInteger = lazyre.New(`^(0|-?[1-9]\d*)$`)
 )
 
 func appendDotEnvValue(out []byte, n *Node) []byte {
 	switch s := n.Text; {
-	case dotEnvInteger.MatchString(s):
+	case dotEnvInteger().MatchString(s):
 		return append(out, s...)
 	case strings.HasSuffix(s, `"`) && !strings.ContainsAny(s, "'\r"):
 		return append(out, "'"+s+"'"...) // godotenv drops an escaped quote at the end

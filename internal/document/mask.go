@@ -2,8 +2,9 @@ package document
 
 import (
 	"reflect"
-	"regexp"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 const (
@@ -47,8 +48,8 @@ func (c fieldCache) masks(v reflect.Value) bool {
 }
 
 var (
-	enumName = regexp.MustCompile(`^\pL[\pL\pN_./-]*$`)
-	maskWord = regexp.MustCompile(`(?i)redact|hidden|secret|sensitive|password|mask|censor|filter|xxx`)
+	enumName = lazyre.New(`^\pL[\pL\pN_./-]*$`)
+	maskWord = lazyre.New(`(?i)redact|hidden|secret|sensitive|password|mask|censor|filter|xxx`)
 )
 
 // isDefault reports whether one of the strings is empty, and the other is the default that their
@@ -64,7 +65,7 @@ func (c fieldCache) isDefault(a, b reflect.Value) bool {
 	output := m.marshal("")
 	text, ok := m.unmarshal(output)
 	return ok && text == a.String()+b.String() && m.isStable(output) &&
-		enumName.MatchString(text) && !maskWord.MatchString(text)
+		enumName().MatchString(text) && !maskWord().MatchString(text)
 }
 
 // stringMarshaler calls the custom marshaler of a type whose kind is string.

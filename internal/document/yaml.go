@@ -4,19 +4,20 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 var (
-	yaml12Directive = regexp.MustCompile(`\A(?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.2`)
-	yamlErrorLine   = regexp.MustCompile(`^line (\d+): `)
+	yaml12Directive = lazyre.New(`\A(?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.2`)
+	yamlErrorLine   = lazyre.New(`^line (\d+): `)
 	// The YAML library numbers lines from 0 in the errors listed here, and from 1 in all others.
-	yamlGrammarError = regexp.MustCompile(
+	yamlGrammarError = lazyre.New(
 		`^did not find expected (',' or|key|'-' indicator|node content|<document start>)`)
 )
 
@@ -25,7 +26,7 @@ var ErrSecondDocument = errors.New("a second YAML document: keep one")
 
 func parseYAML(d *Document) error {
 	text := d.text
-	if at := yaml12Directive.FindIndex(text); at != nil {
+	if at := yaml12Directive().FindIndex(text); at != nil {
 		text = slices.Clone(text)
 		text[at[1]-1] = '1' // the library accepts only a 1.1 directive, and then ignores it
 	}
@@ -55,9 +56,9 @@ func parseYAML(d *Document) error {
 
 func yamlSyntaxError(err error) error {
 	line, text := 1, strings.TrimPrefix(err.Error(), "yaml: ")
-	if at := yamlErrorLine.FindStringSubmatch(text); at != nil {
+	if at := yamlErrorLine().FindStringSubmatch(text); at != nil {
 		line, _ = strconv.Atoi(at[1])
-		if text = text[len(at[0]):]; yamlGrammarError.MatchString(text) {
+		if text = text[len(at[0]):]; yamlGrammarError().MatchString(text) {
 			line++
 		}
 	}

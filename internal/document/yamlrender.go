@@ -3,13 +3,14 @@ package document
 import (
 	"bytes"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // YAML returns n as a standalone YAML document, preserving comments, key order and the spelling
@@ -141,7 +142,7 @@ func initYAML(y *yaml.Node, n *Node) {
 }
 
 // yaml11Scalar matches strings that other YAML parsers may read as another type.
-var yaml11Scalar = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|<<|=|[-+]?\d[\d_:]*(\.\d*)?)$`)
+var yaml11Scalar = lazyre.New(`^(?i:y|n|yes|no|on|off|<<|=|[-+]?\d[\d_:]*(\.\d*)?)$`)
 
 // setYAMLString makes y a scalar that parses to exactly s, which may contain any bytes.
 func setYAMLString(y *yaml.Node, s string) {
@@ -150,7 +151,7 @@ func setYAMLString(y *yaml.Node, s string) {
 	// Avoid block scalars for strings with leading white space or Unicode line breaks, which the
 	// YAML library would lose.
 	if utf8.ValidString(s) && (strings.TrimLeft(s, " \t\n") != s ||
-		strings.ContainsFunc(s, needsEscape) || yaml11Scalar.MatchString(s)) {
+		strings.ContainsFunc(s, needsEscape) || yaml11Scalar().MatchString(s)) {
 		y.Style = yaml.DoubleQuotedStyle
 	}
 }

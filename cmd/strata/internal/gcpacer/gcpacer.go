@@ -1,4 +1,4 @@
-// Package gcpacer tunes the garbage collector of a member or agent process.
+// Package gcpacer tunes the garbage collector of a member, an agent or a short command.
 package gcpacer
 
 import (
@@ -43,7 +43,8 @@ const (
 // the memory limit of the process in bytes, or 0.
 func Start(data, limit int64) *Pacer { return start(data, limit, memberMaxPercent) }
 
-// StartAgent is like Start for an agent, which loads no tree and so needs no call of Started.
+// StartAgent is like Start for an agent or a command. They load no tree, so they need not call
+// Started.
 func StartAgent(limit int64) *Pacer {
 	c := start(0, limit, agentMaxPercent)
 	c.Started()

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/lazyre"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -213,7 +213,7 @@ func (x *checkFlags) grpcCredentials(config *tls.Config) credentials.TransportCr
 
 // headerPattern matches an HTTP header line: a token, a colon and a value without control
 // characters other than tab.
-var headerPattern = regexp.MustCompile(
+var headerPattern = lazyre.New(
 	"^([0-9A-Za-z!#$%&'*+.^_`|~-]+):([^\\x00-\\x08\\x0a-\\x1f\\x7f]*)$")
 
 // parseHeaders returns the headers given by --check-header. Its errors omit their text, which may
@@ -224,7 +224,7 @@ func (x *checkFlags) parseHeaders() (http.Header, error) {
 	}
 	header := make(http.Header)
 	for n, line := range x.headers {
-		match := headerPattern.FindStringSubmatch(line)
+		match := headerPattern().FindStringSubmatch(line)
 		if match == nil {
 			return nil, fmt.Errorf("--check-header number %d is invalid: want 'Name: value' on one line", n+1)
 		}

@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/lazyre"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
@@ -71,13 +71,13 @@ func (s *kerberosSettings) applyKrb5Module(options map[string]string) (err error
 }
 
 // jaasToken matches white space, a comment, a quoted string, a word or any other character.
-var jaasToken = regexp.MustCompile(
+var jaasToken = lazyre.New(
 	`(?s)\s+|//[^\n]*|/\*.*?\*/|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s{};="']+|.`)
 
 // parseJAAS returns the login modules in one section of a JAAS file. Its errors never quote an
 // option, which may be a password.
 func parseJAAS(text, section string) ([]loginModule, error) {
-	tokens := slices.DeleteFunc(jaasToken.FindAllString(text, -1), func(t string) bool {
+	tokens := slices.DeleteFunc(jaasToken().FindAllString(text, -1), func(t string) bool {
 		return strings.TrimSpace(t) == "" || strings.HasPrefix(t, "//") ||
 			strings.HasPrefix(t, "/*")
 	})
@@ -127,7 +127,7 @@ func unquoteJAAS(token string) string {
 	return strings.NewReplacer(`\\`, `\`, `\"`, `"`).Replace(token[1 : len(token)-1])
 }
 
-var defaultRealmLine = regexp.MustCompile(`(?m)^[ \t]*default_realm[ \t]*=[ \t]*"?([^\s"]+)`)
+var defaultRealmLine = lazyre.New(`(?m)^[ \t]*default_realm[ \t]*=[ \t]*"?([^\s"]+)`)
 
 // systemRealm returns default_realm from krb5.conf, or "" if it is not set. It does not follow
 // include directives.
@@ -137,7 +137,7 @@ func systemRealm() (string, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", fmt.Errorf("find the default realm: %w: set --kerberos-realm", err)
 		}
-		if m := defaultRealmLine.FindStringSubmatch(text); m != nil {
+		if m := defaultRealmLine().FindStringSubmatch(text); m != nil {
 			return m[1], nil
 		}
 	}

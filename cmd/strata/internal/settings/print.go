@@ -3,7 +3,6 @@ package settings
 import (
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/lazyre"
 )
 
 // This file prints the settings for --check. Used as a configuration file, the output must mean the
@@ -131,7 +131,7 @@ func (s *Member) describeZeroValue(name string) string {
 type plainValue string
 
 // word matches the plainValues that need no quotes.
-var word = regexp.MustCompile(`^-?[\pL\d][\pL\d.+-]*$`)
+var word = lazyre.New(`^-?[\pL\d][\pL\d.+-]*$`)
 
 // yamlValueOf returns the value of f as it appears in a configuration file.
 func yamlValueOf(f *pflag.Flag) any {
@@ -171,7 +171,7 @@ func formatValue(value any) (text string, isBlock bool) {
 	case bool:
 		return fmt.Sprintln(v), false
 	case plainValue:
-		if word.MatchString(string(v)) {
+		if word().MatchString(string(v)) {
 			return fmt.Sprintln(v), false
 		}
 	}
