@@ -60,3 +60,13 @@ func TestVisibilityOfLocksBelowUnreadableAncestors(t *testing.T) {
 		}
 	}
 }
+
+func TestHiddenContendersAreCountedOnlyInNamedSubtree(t *testing.T) {
+	t.Parallel()
+	survey := lockSurvey{unreadableContenders: map[string]int{"/a/job": 1, "/b/job": 2}}
+	for like, want := range map[string]int{"": 3, "/a/": 1, "/b/": 2, "/c/": 0, "job/": 3} {
+		if got := (lockQuery{Like: like}).selectFrom(&survey).Hidden; got != want {
+			t.Errorf("hidden znodes in a search for %q = %d, want %d", like, got, want)
+		}
+	}
+}
