@@ -27,8 +27,8 @@ const (
 	handshakeByte = 0x16
 	// acceptRetryDelay is the delay after a failed Accept.
 	acceptRetryDelay = 50 * time.Millisecond
-	// slotWarningDelay is how long a connection waits for a slot before the listener logs that.
-	slotWarningDelay = time.Second
+	// maxSlotWait is how long the listener waits for a slot before it closes new connections.
+	maxSlotWait = time.Second
 )
 
 // adminListener accepts plain HTTP and, if it has certificates, TLS on the same port. The first
@@ -36,7 +36,9 @@ const (
 //
 // Each connection needs a slot, until it closes or becomes one of the waiters. While no slot is
 // free, new connections queue in the kernel. Closing them instead would refuse probes and renewals
-// whenever thousands of pollers connect together.
+// whenever thousands of pollers connect together. However, if no slot becomes free for maxSlotWait,
+// the listener closes new connections until one does. Otherwise a queue of silent connections would
+// delay every later one by their timeouts, and clients would not fail over.
 type adminListener struct {
 	net.Listener
 	config *tls.Config                    // nil if TLS is disabled
@@ -80,36 +82,45 @@ func (a *adminListener) useTurns(node *turns.Node) {
 
 func (a *adminListener) run() {
 	warning := rate.Sometimes{Interval: time.Minute}
+	wait := maxSlotWait
 	for a.ctx.Err() == nil {
 		tcp, err := a.Listener.Accept()
 		if err != nil { // closed, or out of file descriptors
 			_ = retry.Sleep(a.ctx, acceptRetryDelay) // the loop checks the context
 			continue
 		}
-		if !a.takeSlot(&warning) {
-			tcp.Close()
-			return
+		if a.takeSlot(wait) {
+			wait = maxSlotWait
+			c := &limitedConn{TCPConn: tcp.(*net.TCPConn), listener: a}
+			a.work.Go(func() { a.detectProtocol(c) })
+			continue
 		}
-		c := &limitedConn{TCPConn: tcp.(*net.TCPConn), listener: a}
-		a.work.Go(func() { a.detectProtocol(c) })
-	}
-}
 
-// takeSlot waits for a slot. It returns false if the listener is closed first.
-func (a *adminListener) takeSlot(warning *rate.Sometimes) bool {
-	for {
-		select {
-		case a.slots <- struct{}{}:
-			return true
-		case <-a.ctx.Done():
-			return false
-		case <-time.After(slotWarningDelay):
+		wait = 0
+		if a.ctx.Err() == nil {
 			warning.Do(func() {
-				a.log.Warn("new connections wait because the admin listener is full: spread the HTTP clients over more members or agents",
+				a.log.Warn("closing new connections because the admin listener is full: spread the HTTP clients over more members or agents",
 					"limit", cap(a.slots))
 			})
 		}
+		tcp.Close()
 	}
+}
+
+// takeSlot takes a slot, unless none becomes free within wait, or the listener is closed.
+func (a *adminListener) takeSlot(wait time.Duration) bool {
+	select {
+	case a.slots <- struct{}{}: // first, so that a free slot wins even if wait is zero
+		return true
+	default:
+	}
+	select {
+	case a.slots <- struct{}{}:
+		return true
+	case <-a.ctx.Done():
+	case <-time.After(wait):
+	}
+	return false
 }
 
 // connKey is the context key of a request's *limitedConn.

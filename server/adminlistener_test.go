@@ -11,7 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
-	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // dialAdmin returns a connection that stays open until the test ends.
@@ -86,7 +86,23 @@ func TestStreamsDoNotDisableKeepAlive(t *testing.T) {
 	}
 }
 
-func TestFullAdminListenerDelaysConnectionAndWarns(t *testing.T) {
+func TestConnectionWaitsForSlot(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		l := &adminListener{slots: make(chan struct{}, 1), ctx: t.Context()}
+		if !l.takeSlot(0) {
+			t.Fatal("takeSlot with a free slot = false, want true")
+		}
+		time.AfterFunc(maxSlotWait/2, func() { <-l.slots })
+		if !l.takeSlot(maxSlotWait) {
+			t.Error("takeSlot while a slot is freed = false, want true")
+		}
+		if l.takeSlot(maxSlotWait) {
+			t.Error("takeSlot while no slot is freed = true, want false")
+		}
+	})
+}
+
+func TestAdminListenerThatStaysFullEmptiesItsQueueAndWarns(t *testing.T) {
 	t.Parallel()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -102,15 +118,26 @@ func TestFullAdminListenerDelaysConnectionAndWarns(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	dialAdmin(t, l.Addr())
-	polltest.Until(t, "the listener warns", time.Millisecond, time.Minute, func() bool {
-		return strings.Contains(log.String(), "admin listener is full")
-	})
+	// A wait for each of these would outlast their deadline.
+	queued := make([]net.Conn, 100)
+	for i := range queued {
+		queued[i] = dialAdmin(t, l.Addr())
+	}
+	for i, c := range queued {
+		if _, err := io.ReadAll(c); err != nil {
+			t.Fatalf("read queued connection %d: %v, want the listener to close it", i, err)
+		}
+	}
+	if !strings.Contains(log.String(), "admin listener is full") {
+		t.Errorf("log = %q, want a warning that the listener is full", log.String())
+	}
+
 	admitted.Close()
 	admitted.Close() // must not free a second slot
-	delayed, err := l.Accept()
+	dialAdmin(t, l.Addr())
+	next, err := l.Accept()
 	if err != nil {
-		t.Fatalf("Accept after a slot was freed = %v, want the delayed connection", err)
+		t.Fatalf("Accept after a slot was freed = %v, want a connection", err)
 	}
-	delayed.Close()
+	next.Close()
 }

@@ -134,7 +134,12 @@ func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
 				httpjson.Error(w, err)
 				return
 			}
-			w.Header().Del("Connection") // limitKeepAlive applies only to connections without a place
+			if r.Method == http.MethodPost {
+				// Other waiters could close this connection between the lock's renewals.
+				w.Header().Set("Connection", "close")
+			} else {
+				w.Header().Del("Connection") // limitKeepAlive applies only to connections without a place
+			}
 		} else {
 			p, err := a.waiting.acquire(r)
 			if err != nil {

@@ -179,6 +179,15 @@ func TestIdleConnectionYieldsItsPlace(t *testing.T) {
 	}
 }
 
+func TestLockHolderKeepsNoConnectionThatWaitersCanClose(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	c := newAdminClient(t, srv).send("POST", "/v1/locks/holder?path=/locks/job", "")
+	if _, closes := c.expect(200); !closes {
+		t.Error("the grant keeps its connection open, want it closed")
+	}
+}
+
 func TestConnectionThatWaitsAgainKeepsItsPlace(t *testing.T) {
 	t.Parallel()
 	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
