@@ -26,6 +26,7 @@ func TestSecurityGuideCommandsWork(t *testing.T) {
 	}, map[string]string{
 		"DigestLoginModule required": "a JAAS file, not a command",
 		"nightly: {role: backup":     "a file format with abbreviated tokens, not a command",
+		"api: {role: write":          "a file format with a placeholder, not a command",
 		"batch: [OLD, NEW]":          "a file format with placeholders, not a command",
 	})
 }
