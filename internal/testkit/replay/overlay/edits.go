@@ -94,8 +94,8 @@ func replayNextName() uint64 {
 }
 `
 
-// hashDeclaration makes the scheduler's hash function available to the map implementation. Without
-// go:noescape, hashing a key would allocate.
+// hashDeclaration makes the scheduler's hash function available to the map implementation.
+// Without the directive go:noescape, hashing a key would allocate.
 const hashDeclaration = `package maps
 
 import "unsafe"
