@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -33,7 +34,7 @@ const reloadPollInterval = time.Second
 // idle server would miss the removal of a credential, and keep that credential if a later edit made
 // the file unparsable.
 func (s *Server) pollFiles() {
-	ticker := time.NewTicker(reloadPollInterval)
+	ticker := align.NewTicker(reloadPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
