@@ -3,13 +3,12 @@ package document
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
-
-	"encoding/json/jsontext"
 
 	"github.com/strata-coord/strata/internal/textfile"
 )
