@@ -53,7 +53,7 @@
 // # Low-level packages
 //
 // All other packages are low-level: tiers, session, traffic, zkcompat, admin and their subpackages,
-// and coord/data/large, coord/ensemble and coord/limits. They are for custom tiers, servers and
+// and internal/recipe/large, coord/ensemble and coord/limits. They are for custom tiers, servers and
 // tools. ARCHITECTURE.md describes how the packages fit together.
 package strata
 

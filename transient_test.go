@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/agent/agentconn"
+	"github.com/strata-coord/strata/internal/testkit/history"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 // The workload writes to a strong route, and to a readonly route that agents cache.

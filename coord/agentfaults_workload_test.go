@@ -13,9 +13,9 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/history"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 // workloadTimeout is the timeout of every session in an agentWorkload.

@@ -99,8 +99,8 @@
 //     member's part of a migration from ZooKeeper.
 //   - aclinherit.go applies the cluster's setting for ACL inheritance to the tiers other than the
 //     replicated tree, which applies it in log order. A tier derives the new ACL in the step that
-//     creates the znode, with Inherited from tiers/internal/access. Recipes request inheritance
-//     through coord/internal/steps.
+//     creates the znode, with Inherited from internal/store/access. Recipes request inheritance
+//     through internal/recipe/steps.
 //   - refusals.go makes eventual routes refuse the locks of well-known recipes, which package
 //     locknames recognizes. Package internal/refusals shares the refused writes among the members.
 package coord

@@ -6,9 +6,9 @@ import (
 	"net"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/agent/agentserver"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/tiers/remote"
 )
 
 // This file decides what a process without a certificate or cluster key may do on the peer port.
@@ -73,18 +73,18 @@ func (a *autoNode) RefuseAnonymous() error {
 }
 
 // identifyAgent returns the identity of the agent on connection c.
-func (m *member) identifyAgent(c net.Conn) (remote.Agent, error) {
+func (m *member) identifyAgent(c net.Conn) (agentserver.Agent, error) {
 	subject, plaintext, err := peernet.AgentOf(c)
 	if err != nil {
-		return remote.Agent{}, err
+		return agentserver.Agent{}, err
 	}
 	local := peernet.LocalRoleOf(c)
 	anonymous := plaintext && local == peernet.NoLocalRole && m.cfg.KeyFile == ""
 	if anonymous && m.refusesAnonymous.Load() {
-		return remote.Agent{}, peernet.ErrAnonymous
+		return agentserver.Agent{}, peernet.ErrAnonymous
 	}
 
-	a := remote.Agent{Relayed: peernet.Relayed(c)}
+	a := agentserver.Agent{Relayed: peernet.Relayed(c)}
 	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	if plaintext && !m.cfg.Standalone {
 		// The agent gets no identity for its address, which its remote clients would share.

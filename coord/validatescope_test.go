@@ -4,10 +4,10 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/config/rules"
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 func TestNodeReportsWhichWritesItValidates(t *testing.T) {

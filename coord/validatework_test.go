@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/config/rules"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

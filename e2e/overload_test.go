@@ -18,9 +18,9 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/e2e/internal/launch"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // rawConn is a ZooKeeper connection without flow control: the test decides when to read.

@@ -36,10 +36,10 @@ func buildNext(t *testing.T) string {
 	t.Helper()
 	return build(t, `
 		cd .. && git ls-files -z -- ':!bench' | xargs -0 cp --parents -t "$1" && cd "$1"
-		grep -rl '_msgpack .*struct{}' --include='*.go' coord tiers | grep -v _test.go |
+		grep -rl '_msgpack .*struct{}' --include='*.go' coord tiers internal/agent internal/recipe internal/store | grep -v _test.go |
 			xargs perl -0pi -e 's/(\n\t_msgpack\s+struct\{\}.*?\n)\}/$1\tLater string\n}/sg'
-		perl -pi -e 's/(NewestLevel Level = )(\d+)/$1 . ($2 + 1)/e' tiers/internal/tree/level.go
-		grep -rq 'Later string' --include='*.go' tiers/strong && grep -rq 'Later string' --include='*.go' tiers/eventual && ! git -C "$OLDPWD" diff --no-index --quiet tiers/internal/tree/level.go "$1/tiers/internal/tree/level.go"
+		perl -pi -e 's/(NewestLevel Level = )(\d+)/$1 . ($2 + 1)/e' internal/store/tree/level.go
+		grep -rq 'Later string' --include='*.go' tiers/strong && grep -rq 'Later string' --include='*.go' tiers/eventual && ! git -C "$OLDPWD" diff --no-index --quiet internal/store/tree/level.go "$1/internal/store/tree/level.go"
 	`, "next")
 }
 

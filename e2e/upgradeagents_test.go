@@ -13,8 +13,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/e2e/internal/launch"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
 // startOnWindows starts a member at a fixed address, and points the commands to it.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/tiers"

@@ -5,16 +5,16 @@ import (
 	"context"
 
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 // agentChain returns the tiers that a ZooKeeper client's request crosses on an agent:
 //
 //	offlineGuardTier   rejects writes of offline sessions
 //	mirror.Tier        the cache
-//	remote.Client      the connection to a member
+//	agentclient.Client      the connection to a member
 //
 // The chain omits the application's meter, because the listener counts its clients' requests.
 func agentChain(a *agentNode, offline *offlineSessions) tiers.Tier {

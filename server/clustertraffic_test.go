@@ -23,10 +23,10 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/book"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // servedCluster is a simulated cluster whose servers have opened their own nodes. Node i is named

@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/tiers"
 )
 

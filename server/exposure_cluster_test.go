@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
@@ -17,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"

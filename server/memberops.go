@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 )
 

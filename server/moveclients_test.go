@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/agent/agentconn"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (

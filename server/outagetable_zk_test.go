@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // tableZKClient is a ZooKeeper client that watches an existing and a missing znode. Like the Java

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/turns"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 // ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/recipe/confighttp"
 )
 
 // readPrefix requests the values below a prefix. Further parameters can follow its path.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/configprom"
 	"github.com/strata-coord/strata/coord/data"
@@ -22,12 +21,13 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/zkcompat"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin"
 )
 
 // restoreSubtree implements POST /v1/restore/subtree.

@@ -1,8 +1,8 @@
 package zkcompat
 
 import (
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // mayRead reports whether one of the caller's identities may read a znode with that ACL. An empty

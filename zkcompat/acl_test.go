@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // An ACL may have at most tiers.MaxACL entries after the auth scheme is expanded to the caller's

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func enforceAuth(schemes ...string) option {

@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // The counts include the allocations of the in-memory tier.

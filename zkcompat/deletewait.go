@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // valueReads tracks the getData and multiRead requests of an agent's connection until their replies

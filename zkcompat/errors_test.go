@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // The log may be on the full disk, so rejected writes must not each add a line.

@@ -3,9 +3,9 @@ package zkcompat
 import (
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // eventDelay postpones the watch events that would prompt a rate-limited client to make a throttled

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // If a client's reads of a znode are rate-limited, its events for that znode are delayed until it

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // testOutput drives an output without a connection. Paths below /e are in the eventual tree, and

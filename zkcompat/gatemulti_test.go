@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/book"
-	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func TestLimitAndDryRunMatchEveryPathOfMulti(t *testing.T) {

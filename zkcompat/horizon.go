@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 var errUnordered = fmt.Errorf("%w: the result cannot be ordered with the events that the connection's watches have missed; reconnect", tiers.ErrUnavailable)

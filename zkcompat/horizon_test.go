@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // read queues a getData of /a that has returned v.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // sendBacklog sends so many large writes that the last ones stay in the socket while the tier is

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // metrics holds one connection's statistics for the four-letter word "cons". output.mu guards it.

@@ -3,7 +3,7 @@ package zkcompat_test
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 func (c *rawClient) multi(ops ...jute.NodeOp) reply {

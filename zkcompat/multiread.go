@@ -1,8 +1,8 @@
 package zkcompat
 
 import (
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // multiRead handles a multiRead request. Each operation has its own result, and the operations on

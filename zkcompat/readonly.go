@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // errMinority closes the connection of a client that does not accept read-only mode when the member

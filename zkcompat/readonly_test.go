@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // newReadOnlyCapableServer serves a tree that can enter read-only mode, and a tree at /services

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // errNotServing closes the connections of a member that no longer serves clients.

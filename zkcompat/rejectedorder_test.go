@@ -4,9 +4,9 @@ import (
 	"context"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // rejectingTier answers writes with the given result, and delays a read of /slow until /last is

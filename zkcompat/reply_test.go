@@ -3,7 +3,7 @@ package zkcompat
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 func BenchmarkAppendReply(b *testing.B) {

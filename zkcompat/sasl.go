@@ -1,6 +1,6 @@
 package zkcompat
 
-import "github.com/strata-coord/strata/zkcompat/digestmd5"
+import "github.com/strata-coord/strata/zkcompat/internal/digestmd5"
 
 // SASL configures authentication with DIGEST-MD5, Kerberos or both. An authenticated client has its
 // user name as an identity in the ACL scheme "sasl".

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // clientOf describes a connection with the given credentials in the form that rate limits match

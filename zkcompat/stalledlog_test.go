@@ -3,9 +3,9 @@ package zkcompat_test
 import (
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func TestServerRepliesWhileItsLogIsStalled(t *testing.T) {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // throttle is a connection's rate-limiting state for Config.Gate. A throttled request waits before

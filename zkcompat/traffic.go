@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // sample prepares the request's traffic record if Config.Traffic selects it for sampling. d is

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // unrestoredWatches holds the watches that a client has yet to restore in one tree. output.mu

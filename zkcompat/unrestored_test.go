@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // A watch on /e/a could not be restored. An offline agent may since have loaded that znode from its

@@ -3,8 +3,8 @@ package zkcompat
 import (
 	"errors"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 var _ tiers.SessionWatcher = (*conn)(nil)

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func enableAllWords(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} }

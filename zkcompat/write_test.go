@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func TestCreateValidatesFlagsAndTTL(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/bench/zk"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // steps are the operations that each probe client repeats, each time in a new session.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/zk"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/zk"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // TestMain runs a helper if a test has started the test binary as one.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // Connect runs the "connect" workload, in which spec.Sessions workers repeatedly connect, open a

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // eventLoop drives many sessions from one goroutine with epoll. A goroutine per session would use

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/bench/zk"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 func TestProbeCountsOnlyItsOwnWritesBesideOthers(t *testing.T) {

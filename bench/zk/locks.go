@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // createSequential is the create flag for an ephemeral sequential znode.

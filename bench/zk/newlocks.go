@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // createContainer is the create flag for a container znode.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // maxPacedInFlight limits the requests in flight per session of an open loop. The generator drops

@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/bench/child"
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // maxSessionsPerProcess returns the number of sessions that fit within the open file limit.

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // parentCount is the number of parent znodes that share the keys, which keeps child lists short.

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/bench/zk"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/zkcompat"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // serve starts one member with a ZooKeeper listener, and returns the listener's address.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 )
 
 // Commands recognize a local agent of the cluster in STRATA_MEMBERS by these addresses.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/recipe/confighttp"
 )
 
 func TestConfigCommandsListShowAndRollBackVersions(t *testing.T) {

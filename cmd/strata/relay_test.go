@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 )
 
 func TestRelayServesAgentsAndCommandsOverTLS(t *testing.T) {

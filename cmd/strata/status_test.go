@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/admin"
 )
 
 func TestStatusWithoutQuorumListsUnavailableRoutes(t *testing.T) {

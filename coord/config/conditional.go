@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/coord/internal/versions"
+	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/revert"
+	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/tiers"
 )
 

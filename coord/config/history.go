@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/revert"
-	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/coord/internal/versions"
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/revert"
+	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

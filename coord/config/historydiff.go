@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"unicode/utf8"
 
-	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/linediff"
+	"github.com/strata-coord/strata/internal/recipe/versions"
 )
 
 // Diff describes the difference between two values, or returns "" if they are equal. For text, it

@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 )
 
 // Host identifies the machine that an application runs on, so that a rollout can select it as a

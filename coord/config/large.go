@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

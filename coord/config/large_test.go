@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

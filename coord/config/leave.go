@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 )
 
 // Leave closes the value like [Value.Close], and declares to any rollout in progress that this exit

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 )
 
 // WithMetric registers an application metric that staged releases can monitor. For example, the

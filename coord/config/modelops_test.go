@@ -10,7 +10,7 @@ import (
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 )
 
 // WithHealth sets a health check that runs while this host is a canary for a new value. An error

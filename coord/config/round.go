@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )

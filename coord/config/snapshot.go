@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

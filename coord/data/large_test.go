@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/largetest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"

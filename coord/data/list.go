@@ -7,9 +7,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

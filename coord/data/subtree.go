@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 // Kind is the type of an [Event].

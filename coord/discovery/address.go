@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

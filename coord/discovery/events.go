@@ -5,9 +5,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"

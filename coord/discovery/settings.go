@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
 )
 
 // settingsRoot is the parent of the znodes that hold the settings of services.

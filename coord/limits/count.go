@@ -1,8 +1,8 @@
 package limits
 
 import (
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // Count makes the session and watch limits of g include remote Go clients, until the returned

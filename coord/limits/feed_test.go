@@ -7,9 +7,9 @@ import (
 
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 func TestOpeningChangeFeedCountsTowardReadLimit(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 const (
@@ -129,7 +129,7 @@ func (l *writeQueues) flush(id tiers.SessionID) {
 // Throttles reports whether a limit exists or a transaction is still queued.
 func (p *limitedTier) Throttles() bool { return p.gate.Any() || p.queues.any.Load() }
 
-// LetGo implements remote.Holder. It sends the session's throttled transactions immediately,
+// LetGo implements agentserver.Throttler. It sends the session's throttled transactions immediately,
 // ignoring the limits.
 func (p *limitedTier) LetGo(id tiers.SessionID) {
 	p.queues.mu.Lock()
@@ -137,7 +137,7 @@ func (p *limitedTier) LetGo(id tiers.SessionID) {
 	p.queues.flush(id)
 }
 
-// Drop implements remote.Holder. It fails the session's throttled transactions, or those of all
+// Drop implements agentserver.Throttler. It fails the session's throttled transactions, or those of all
 // sessions if id is 0.
 func (p *limitedTier) Drop(id tiers.SessionID) {
 	l := &p.queues

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // errSplit refuses a splittable request; see tiers.Txn.Splittable.

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // Gate enforces rate limits within one process. [Follow] keeps it in sync with the cluster.
@@ -243,7 +243,7 @@ func (p *limitedTier) clientOf(
 	return client
 }
 
-// Enter implements remote.Holder. It checks whether the session limits allow the client another
+// Enter implements agentserver.Throttler. It checks whether the session limits allow the client another
 // session.
 func (p *limitedTier) Enter() (settled func(), err error) {
 	ticket, no := p.admitClient(p.self, &gate.Request{Op: jute.OpCreateSession})

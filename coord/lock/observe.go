@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/sharding"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/history"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 // Each of three real members is partitioned in turn. Its shards move to the others without ever

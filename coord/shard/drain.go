@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/sharding"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -4,8 +4,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // clientConn is one client connection of a story.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // Player runs stories against one server or cluster, one at a time.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/launch"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // waitTimeout limits every wait. It is generous because the machine may be busy.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/launch"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (

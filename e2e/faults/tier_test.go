@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // connTier adapts a ZooKeeper connection to tiers.Tier, so that a history can record it. The

@@ -17,7 +17,7 @@ import (
 
 	"github.com/klauspost/compress/snappy/xerial"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // directory holds a ZooKeeper server's dataDir as "data", and its dataLogDir, if any, as "log".

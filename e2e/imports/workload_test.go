@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/process"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func start(t *testing.T, name, program string, args ...string) *process.Process {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // tree maps a path to the JSON values "data", "stat" and "acl" of its znode.

@@ -17,7 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // The cluster starts twice: on the release's files, and on files that the current binary has

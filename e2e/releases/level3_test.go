@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // This file records and checks the stored features of feature level 3.

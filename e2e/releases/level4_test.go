@@ -17,8 +17,8 @@ import (
 
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // This file records and checks the stored features of release 0.5.0, which has feature level 4.

@@ -19,10 +19,10 @@ import (
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // This file records and checks the stored features of release 0.7.0, which has feature level 6.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/process"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // This file records and checks migrations from ZooKeeper, before and after their finalization.

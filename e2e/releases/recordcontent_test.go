@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // This file is the content of the next release's fixture. Extend it with each new stored feature.

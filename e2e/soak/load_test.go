@@ -12,9 +12,9 @@ import (
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/steady"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // The load, from which limits_test.go derives its allowances.

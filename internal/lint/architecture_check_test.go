@@ -121,7 +121,7 @@ func check(f *source) (violations []string) {
 				report("line %d: calls %s: library code returns an error", at.Line, call)
 			case "time.Now", "time.Since", "time.Until", "time.After", "time.AfterFunc",
 				"time.NewTimer", "time.NewTicker", "time.Tick", "time.Sleep":
-				if in(f.dir, "tiers/eventual/crdt") {
+				if in(f.dir, "internal/store/crdt") {
 					report("line %d: calls %s: the CRDT must be deterministic", at.Line, call)
 				}
 			}
@@ -138,11 +138,16 @@ func checkImport(f *source, p string) string {
 		case f.test:
 		case in(p, "github.com/vmihailenco/msgpack") && !in(f.dir, "internal/wire"):
 			return "msgpack rejects the records of other releases: use internal/wire"
-		case in(f.dir, "tiers/eventual/crdt") &&
+		case in(f.dir, "internal/store/crdt") &&
 			in(p, "net", "os", "io", "context", "syscall", "math/rand", "crypto/rand", "log"):
 			return "the CRDT must be deterministic"
 		}
 		return ""
+	}
+	for _, w := range walls {
+		if in(dir, w.packages...) && !in(dir, w.except...) && !in(f.dir, w.importers...) {
+			return "only " + strings.Join(w.importers, ", ") + " may import it"
+		}
 	}
 	builtIn := []string{"tiers/strong", "tiers/readonly", "tiers/eventual"}
 	sameTier := func(tier string) bool { return in(f.dir, tier) && in(dir, tier) }
@@ -153,7 +158,6 @@ func checkImport(f *source, p string) string {
 	case in(f.dir, "examples") && slices.Contains(strings.Split(dir, "/"), "internal"):
 		return "examples use only public packages"
 	case f.test && dir == "e2e/ports": // all tests share one port allocator
-	case f.test && f.dir == "server" && dir == "cmd/strata/filesync": // a reader of the outage table
 	case in(dir, programs...) && !in(f.dir, programs...):
 		return "libraries must not import programs"
 	case !f.test && from.name != to.name && !slices.Contains(from.uses, to.name):

@@ -27,7 +27,7 @@ var mechanisms = []mechanism{
 		exceptions: []string{
 			"internal/sys/atomicfile",
 			"internal/lease/leasefile",        // must not wait for an fsync; losing the file is safe
-			"tiers/mirror/disk",               // quarantines cache files
+			"internal/agent/mirror/disk",      // quarantines cache files
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
 			"coord/internal/fleet/alive.go",   // the same for an instance

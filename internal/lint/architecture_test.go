@@ -23,40 +23,35 @@ var layers = []layer{
 	{name: "interfaces", packages: []string{"tiers!", "traffic!", "internal/ctxerr"}},
 	{
 		name:     "shared",
-		packages: []string{"internal", "zkcompat/jute"},
+		packages: []string{"internal"},
 		uses:     []string{"interfaces"},
 	},
 	{
 		name:     "traffic",
-		packages: []string{"traffic"},
+		packages: []string{"traffic", "internal/traffic"},
 		uses:     []string{"interfaces", "shared"},
 	},
 	{
 		name:     "tiers",
-		packages: []string{"tiers"},
+		packages: []string{"tiers", "internal/store", "internal/agent"},
 		uses:     []string{"interfaces", "shared"},
 	},
 	{
 		name: "recipes",
 		packages: []string{
-			".!", "session", "coord", "coord/internal/chunkgc",
-			"coord/internal/revert", "coord/internal/servicedir",
-			"coord/internal/sharding", "coord/internal/stage", "coord/internal/steps",
-			"coord/internal/validation", "coord/internal/versions",
+			".!", "session", "coord", "internal/recipe",
 			"internal/stopdrain", // shared with the binary
 		},
 		uses: []string{"interfaces", "shared", "traffic"},
 	},
 	{
 		name:     "protocols",
-		packages: []string{"zkcompat", "admin"},
+		packages: []string{"zkcompat", "internal/admin"},
 		uses:     []string{"interfaces", "shared", "traffic"},
 	},
 	{
-		// Go allows only a package under the root's internal directory to be shared by coord and
-		// agent, so agentconn is there although it is not in the shared layer.
 		name:     "nodes",
-		packages: []string{"coord!", "coord/internal", "agent", "internal/agentconn"},
+		packages: []string{"coord!", "coord/internal", "agent", "internal/agent/agentconn"},
 		uses:     []string{"interfaces", "shared", "traffic", "tiers", "recipes"},
 	},
 	{
@@ -66,7 +61,7 @@ var layers = []layer{
 	},
 	{
 		name:     "binary",
-		packages: []string{"cmd"},
+		packages: []string{"cmd", "internal/filesync"},
 		uses: []string{
 			"interfaces", "shared", "traffic", "recipes", "protocols", "nodes", "server",
 		},
@@ -82,8 +77,38 @@ var layers = []layer{
 	},
 }
 
+// walls limit the importers of internal packages that several public folders share, and that Go's
+// rule for internal directories therefore leaves open to the whole module. Unlike layers, they also
+// apply to tests.
+var walls = []struct{ packages, except, importers []string }{
+	{
+		packages:  []string{"internal/store"},
+		importers: []string{"internal/store", "tiers", "internal/agent", "internal/testkit/history"},
+		except:    []string{"internal/store/crdt"}, // the searches decode its records
+	},
+	{
+		packages:  []string{"internal/agent/protocol"},
+		importers: []string{"internal/agent/protocol", "internal/agent/agentclient", "internal/agent/agentserver"},
+	},
+	{
+		packages:  []string{"internal/recipe"},
+		importers: []string{"internal/recipe", "coord"},
+		except:    []string{"internal/recipe/large", "internal/recipe/confighttp"},
+	},
+	{
+		packages:  []string{"internal/traffic/batch"},
+		importers: []string{"internal/traffic", "traffic"},
+	},
+}
+
 // programs are the directories that contain executables and their tests instead of library code.
 var programs = []string{"cmd", "examples", "e2e", "bench", "internal/testkit/replay"}
+
+// libraries are the packages that an application links without a server.
+var libraries = []string{
+	"agent", "session", "coord", "zkcompat", "tiers", "internal/agent", "internal/recipe",
+	"internal/store",
+}
 
 // forbiddenDependencies lists the packages that must not be linked, directly or indirectly.
 var forbiddenDependencies = []struct {
@@ -91,7 +116,7 @@ var forbiddenDependencies = []struct {
 	reason           string
 }{
 	{
-		from: []string{"agent", "session", "coord", "zkcompat", "tiers"},
+		from: libraries,
 		except: []string{
 			"coord!", "coord/internal", "coord/coordtest", "tiers/strong", "tiers/eventual",
 		},
@@ -99,16 +124,16 @@ var forbiddenDependencies = []struct {
 		reason: "only members run Raft and gossip",
 	},
 	{
-		from: []string{"agent", "session", "coord", "zkcompat", "tiers"},
+		from: libraries,
 		except: []string{
-			"coord!", "coord/coordtest", "coord/config/confighttp", "coord/config/rollout",
-			"coord/config/rules", "coord/internal/validation",
+			"coord!", "coord/coordtest", "internal/recipe/confighttp", "coord/config/rollout",
+			"coord/config/rules", "internal/recipe/validation",
 		},
 		to:     []string{"cel.dev/cel-go", "github.com/santhosh-tekuri/jsonschema"},
 		reason: "clients do not evaluate validation rules",
 	},
 	{
-		from: []string{"agent", "session", "coord", "zkcompat", "tiers"},
+		from: libraries,
 		except: []string{
 			"coord/config/configprom", "coord/discovery/discoverygrpc",
 			"coord/discovery/discoveryprom", "coord/lock/fence/fencegrpc", "coord/shard/shardgrpc",
@@ -118,15 +143,14 @@ var forbiddenDependencies = []struct {
 	},
 	{
 		from: []string{
-			"admin", "agent", "coord", "internal", "server", "session", "tiers", "traffic",
-			"zkcompat",
+			"agent", "coord", "internal", "server", "session", "tiers", "traffic", "zkcompat",
 		},
 		except: []string{"zkcompat/kerberos"},
 		to:     []string{"github.com/oiweiwei/gokrb5.fork"},
 		reason: "applications opt in to Kerberos by importing zkcompat/kerberos",
 	},
 	{
-		from:   []string{"tiers!", "traffic!", "coord/lock/fence!", "tiers/eventual/crdt"},
+		from:   []string{"tiers!", "traffic!", "coord/lock/fence!", "internal/store/crdt"},
 		to:     []string{"github.com", "golang.org", "google.golang.org"},
 		reason: "the package needs only the standard library",
 	},
@@ -181,28 +205,34 @@ func TestArchitectureViolationsAreDetected(t *testing.T) {
 		file, text string
 		want       string // part of a violation, or empty if the file is valid
 	}{
-		{"tiers/x.go", imports("strata/tiers/internal/watch"), "layer interfaces must not"},
-		{"tiers/strong/x.go", imports("strata/tiers/internal/tree"), ""},
+		{"tiers/x.go", imports("strata/internal/store/watch"), "layer interfaces must not"},
+		{"coord/x.go", imports("strata/internal/store/tree"), "may import it"},
+		{"coord/x_test.go", imports("strata/internal/store/tree"), "may import it"},
+		{"agent/x.go", imports("strata/internal/agent/protocol"), "may import it"},
+		{"server/x.go", imports("strata/internal/recipe/steps"), "may import it"},
+		{"server/x.go", imports("strata/internal/recipe/confighttp"), ""},
+		{"tiers/strong/x.go", imports("strata/internal/store/tree"), ""},
 		{"tiers/strong/x.go", imports("strata/internal/testkit/simnet"), "import layer tests"},
 		{"tiers/strong/x_test.go", imports("strata/internal/testkit/simnet"), ""},
 		{"internal/new/x.go", imports("strata/coord"), "layer shared must not"},
-		{"internal/api/x.go", imports("strata/traffic/gate"), "layer shared must not"},
+		{"internal/api/x.go", imports("strata/internal/traffic/gate"), "layer shared must not"},
 		{"coord/x.go", imports("strata/tiers/strong"), ""},
 		{"coord/x.go", imports("strata/zkcompat"), "import layer protocols"},
 		{"coord/lock/x.go", imports("strata/coord"), "import layer nodes"},
-		{"coord/lock/x.go", imports("strata/coord/internal/steps"), ""},
+		{"coord/lock/x.go", imports("strata/internal/recipe/steps"), ""},
 		{"coord/lock/x.go", imports("strata/coord/internal/sessions"), "import layer nodes"},
 		{"zkcompat/x.go", imports("strata/tiers/strong"), "import layer tiers"},
-		{"server/x.go", imports("strata/cmd/strata/filesync"), "must not import programs"},
+		{"server/x.go", imports("strata/internal/filesync"), "import layer binary"},
+		{"server/x.go", imports("strata/cmd/strata/internal/cli"), "must not import programs"},
 		{"extra/x.go", "package extra", "belongs to no layer"},
 		{"root_test.go", imports("strata/tiers"), ""},
 
 		{"tiers/readonly/x_test.go", imports("strata/tiers/strong"), "never import each other"},
 		{"examples/embed/x_test.go", imports("strata/internal/peernet"), "only public packages"},
-		{"zkcompat/x_test.go", imports("strata/e2e/wire"), "must not import programs"},
+		{"zkcompat/x_test.go", imports("strata/e2e/sites"), "must not import programs"},
 		{"coord/x.go", imports("github.com/vmihailenco/msgpack/v5"), "use internal/wire"},
-		{"tiers/eventual/crdt/x.go", imports("net/netip"), "must be deterministic"},
-		{"tiers/eventual/crdt/x.go", calls("time.Now()"), "must be deterministic"},
+		{"internal/store/crdt/x.go", imports("net/netip"), "must be deterministic"},
+		{"internal/store/crdt/x.go", calls("time.Now()"), "must be deterministic"},
 
 		{"tiers/x.go", calls(`panic("no")`), "calls panic"},
 		{"coord/x.go", calls("exit.Exit(1)"), "calls os.Exit"},

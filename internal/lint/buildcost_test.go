@@ -16,7 +16,7 @@ func TestUsersOfNodeDoNotCompileTheTiers(t *testing.T) {
 	if !strings.Contains(symbols, " T "+module+"/coord/coordtest.NewCluster") {
 		t.Fatal("go tool nm does not list the function coordtest.NewCluster")
 	}
-	for _, costly := range []string{module + "/tiers/internal/tree", "github.com/google/btree"} {
+	for _, costly := range []string{module + "/internal/store/tree", "github.com/google/btree"} {
 		if strings.Contains(symbols, " T "+costly+".") {
 			t.Errorf("package coordtest compiles code of %s: no field or method of coord.Node or coord.Config may lead to a member, a strong.Tier or an eventual.Tier", costly)
 		}

@@ -30,7 +30,7 @@ func TestImportsLeaveGlobalStateAlone(t *testing.T) {
 	got := runProbe(t, "example.com/app", public, "main.go", "registries.go")
 	want := `log: stderr=true flags=3 prefix=""
 slog: *slog.defaultHandler
-flags: [assembly_debug_log assembly_memuse_log]
+flags: []
 pflags: []
 mux: [/debug/events /debug/requests GET /debug/vars]
 expvar: [cmdline memstats]

@@ -1,5 +1,5 @@
 // Package manifest defines the encoding of large values. The value's znode holds a small manifest,
-// which refers to a list of chunks stored in other znodes. See package coord/data/large.
+// which refers to a list of chunks stored in other znodes. See package internal/recipe/large.
 package manifest
 
 import (

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/book"
 )
 
 func all(string) bool { return true }

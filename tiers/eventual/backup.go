@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/acltable"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
-	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // restoreBatch is the number of znodes that a restore writes without releasing view.mu.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // Each replicated record carries a count of the changes to its parent's child list (see

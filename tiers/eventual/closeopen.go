@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // OpenPaths returns the paths of all znodes with the open ACL, in sorted order.

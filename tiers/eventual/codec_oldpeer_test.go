@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 func TestOldFormatsAreAcceptedOnlyFromJournal(t *testing.T) {

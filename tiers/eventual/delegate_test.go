@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // memberlist calls its delegates with its locks held, so a delegate that blocks or calls memberlist

@@ -3,7 +3,7 @@ package eventual
 import (
 	"time"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 // This file keeps the records that members write by themselves from undoing a deletion, and a

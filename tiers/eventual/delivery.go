@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 // Delivery tracks which peers have every record that this member held at one moment, whichever

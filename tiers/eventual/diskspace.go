@@ -6,9 +6,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // smallData is the maximum data size of a write that is still accepted when the disk is nearly

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/feed"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
 var _ tiers.Feeder = (*Tier)(nil)

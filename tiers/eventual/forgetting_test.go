@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // shortAge replaces the day for which tombstones are retained.

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // recordAfterGap returns a znode whose origin has crashed and lost its earlier records, so that no

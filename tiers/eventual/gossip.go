@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // State is a member's liveness according to gossip.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // Life says whether a session is alive and where it is attached, as decided by a quorum; see

@@ -3,8 +3,8 @@ package eventual
 import (
 	"slices"
 
+	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 // versionedACL is a znode's ACL and the Aversion of its Stat, by which caches detect a change.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // Importer exchanges znodes and watches with another tier. Strata members use it to change a

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 func inServiceDir(path string) bool { return tiers.ParentPath(path) == "/services" }

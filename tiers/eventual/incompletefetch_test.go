@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // syncResponse produces a scripted peer's response to one sync request.

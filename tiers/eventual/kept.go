@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 // Kept counts the ephemeral znodes of an unreachable member that remain visible only because there

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/access"
+	"github.com/strata-coord/strata/internal/store/acltable"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
-	"github.com/strata-coord/strata/tiers/internal/access"
-	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // maxTombstoneData is the maximum size of the data that is kept in the tombstone of an expired

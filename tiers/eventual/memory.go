@@ -3,9 +3,9 @@ package eventual
 import (
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/store/acltable"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
-	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/acltable"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
-	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // Collect returns the znodes at the paths that the callback selects, sorted by path, so that

@@ -3,7 +3,7 @@ package eventual
 import (
 	"iter"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 // owned indexes the paths of live ephemeral znodes by session. Most sessions own exactly one znode,

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // updatedPath is the znode that interruptedTransfer creates and then updates.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"maps"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 var errScopeUnchanged = errors.New("a member's anti-entropy response asks only for origins that the request has listed")

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // A client updates its ephemeral during a partition and then moves to the other side, which lacks

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/internal/store/crdt"
 )
 
 // This file keeps members in agreement on zxids that derive from tombstones.

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/access"
+	"github.com/strata-coord/strata/internal/store/crdt"
+	"github.com/strata-coord/strata/internal/store/duequeue"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
-	"github.com/strata-coord/strata/tiers/internal/access"
-	"github.com/strata-coord/strata/tiers/internal/duequeue"
 )
 
 // This file deletes expired TTL znodes and empty containers, which is called reaping.

@@ -3,9 +3,9 @@ package eventual
 import (
 	"cmp"
 
+	"github.com/strata-coord/strata/internal/store/access"
+	"github.com/strata-coord/strata/internal/store/acltable"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/access"
-	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // rehearsal validates a transaction against the local tree before any record is written.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // RestoreIf is like [Importer.Restore] for one znode, provided that this member's replica still has

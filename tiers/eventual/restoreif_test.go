@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 func TestConditionalRestoreOverwritesOnlyTheStateThatWasSeen(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // open attaches a session to this member and returns records that take over its ephemeral znodes,

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/boundary"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 const counterPath = "/services/counter"

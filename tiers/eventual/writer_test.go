@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // An acknowledged write must supersede the record that its member showed, even if that came from a

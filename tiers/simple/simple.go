@@ -21,8 +21,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Store is the storage backend of a [Tier]. It stores znodes by path. All paths are valid according

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Watches is a watch table for custom tiers. Embedding it provides the AddWatch, HasWatch and

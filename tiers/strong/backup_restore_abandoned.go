@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 )
 
 const (

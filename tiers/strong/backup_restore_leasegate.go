@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // maxNamedHolders limits the number of sessions that a log message or an error names.

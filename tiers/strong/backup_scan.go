@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/backupscan"
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 )
 
 // In a backup's JSON header, these strings surround the attachment, which is the last field. The

@@ -13,9 +13,9 @@ import (
 
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // These durations are in units of Config.Heartbeat.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 const (

@@ -16,10 +16,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // runChecksumCluster runs test on fake time, with a cluster of n voters that has the znode /a.

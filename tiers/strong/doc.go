@@ -20,7 +20,7 @@
 //
 // The methods of Tier are thin wrappers around components that Open wires together. Each component
 // has one job, its own lock if it needs one, and a run method if it has a background loop. Most
-// components embed engine, which wraps Raft. The state machine itself is in tiers/internal/tree.
+// components embed engine, which wraps Raft. The state machine itself is in internal/store/tree.
 //
 // # Reading order
 //
@@ -59,7 +59,7 @@
 //     writes before the disk or the memory is full.
 //   - backup*.go implement backups and recovery. A restore starts in backup_restore.go, and
 //     backup_restore_steps.go replicates it. Afterwards, restoredzxid.go and restoredstate.go in
-//     tiers/internal/tree advance the fencing tokens and the other counters.
+//     internal/store/tree advance the fencing tokens and the other counters.
 //   - checksum.go compares the replicas at one log index, and checksum_quarantine.go takes a member
 //     out of service if it differs from the majority.
 //   - ttl_reaper.go deletes expired TTL znodes, empty containers and the empty implicit parents of

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/history"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 // load is the client workload of one cluster. All clients record into one history.

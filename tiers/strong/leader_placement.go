@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/sys/align"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // A voter is nearer than the leader if it reaches a quorum nearerFactor times as fast, and

@@ -3,7 +3,7 @@ package strong
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 

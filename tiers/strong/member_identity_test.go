@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 )
 
 // Without a quorum, a member trusts a cluster key only if its log proves that the key was

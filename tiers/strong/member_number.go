@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // registration obtains this member's permanent member number from the replicated tree. The member

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // Registered describes a member that has been assigned a member number. It may have left the

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 

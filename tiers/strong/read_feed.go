@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/store/feed"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
 var _ tiers.Feeder = (*Tier)(nil)

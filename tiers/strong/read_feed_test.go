@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/feed"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 

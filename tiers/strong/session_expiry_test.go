@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // The timeout of silentSession is so long that only a test's own expiry can end the session.

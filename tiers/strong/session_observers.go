@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // Session describes a session in the replicated tree.

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // Expiry locks sessionTimes while it holds the tree's lock, so takeQueued would deadlock if it

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // validSnapshots returns the number of valid snapshots that the member has, and the total.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 )
 
 // replayTracker estimates the cost of replaying the entries applied since the last snapshot.

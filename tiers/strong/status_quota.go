@@ -3,7 +3,7 @@ package strong
 import (
 	"time"
 
-	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/internal/store/tree"
 )
 
 const (

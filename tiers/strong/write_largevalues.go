@@ -9,7 +9,7 @@ import (
 )
 
 // This file recognizes the transactions that write large values, for membudget.Reclaimer. Their
-// shape is the same for every interface and release; see package coord/data/large.
+// shape is the same for every interface and release; see package internal/recipe/large.
 
 // inChunkStore reports whether op creates a chunk store or one of its znodes, or updates its guard.
 func inChunkStore(op *tiers.Op) bool {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // writeCounter is a membudget.Reclaimer that counts the large values that were written.

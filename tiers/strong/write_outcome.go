@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // Outcome reports whether a write was applied, using a linearizable read of the tree's recent

@@ -1,8 +1,8 @@
 package strong
 
 import (
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // Rule is a validation rule for znode data; see tiers.RulesPath.

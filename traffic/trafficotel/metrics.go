@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/strata-coord/strata/traffic/tally"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 )
 
 // Source provides client statistics. *coord.Node and *agent.Agent implement it.

@@ -9,7 +9,7 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
-	"github.com/strata-coord/strata/traffic/tally"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 )
 
 var encoder = attribute.DefaultEncoder()

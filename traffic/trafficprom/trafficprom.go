@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/book"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/revert"
-	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/coord/internal/versions"
+	"github.com/strata-coord/strata/internal/recipe/revert"
+	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/tiers"
 )
 

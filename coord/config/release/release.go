@@ -6,9 +6,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/pathcheck"
+	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/revert"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/revert"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

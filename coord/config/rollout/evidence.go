@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 )
 
 // Instances lists the IDs of a service's instances that were healthy when a stage began.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/config/release"
-	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/release"
-	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/strata-coord/strata/coord/internal/validation"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/recipe/validation"
 	"github.com/strata-coord/strata/tiers"
 )
 

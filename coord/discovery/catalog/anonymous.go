@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -7,10 +7,10 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/servicedir"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/coord/internal/servicedir"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 

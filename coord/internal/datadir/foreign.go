@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
 // zookeeperDataDir is the subdirectory of a ZooKeeper dataDir that holds snapshots and logs.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // moveRequest asks a member to confirm one step of moving znodes to another tier. It is the

@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/routing"
-	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )

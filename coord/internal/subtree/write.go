@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"

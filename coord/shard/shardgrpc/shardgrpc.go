@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock/fence"
 	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
 )
 
 // TokenKey is the metadata key under which a [Conn] sends the primary's fencing token. It is

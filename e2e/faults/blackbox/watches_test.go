@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const manyWatchCount = 5000

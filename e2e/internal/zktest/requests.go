@@ -3,7 +3,7 @@ package zktest
 import (
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // Flags of a create request.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // maxFrame limits the size of a frame from the server, in bytes.

@@ -10,13 +10,13 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // tagHeader is the HTTP header in which a client names its application for traffic reports.

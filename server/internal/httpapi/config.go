@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )

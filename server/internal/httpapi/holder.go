@@ -19,9 +19,9 @@ import (
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/tally"
 )
 
 const (

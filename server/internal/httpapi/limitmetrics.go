@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/internal/routelabel"
-	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 )
 
 var (

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/clusterquery"

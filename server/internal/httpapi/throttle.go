@@ -12,10 +12,10 @@ import (
 
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/gate"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // maxThrottleDelay is how long an HTTP request waits for a limit before it is refused.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 )
 
 // TestThrottleDelaysAndRejectsOnlyMatchingRequests also checks that renewals are exempt.

@@ -15,10 +15,10 @@ import (
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/slowlog"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/book"
-	"github.com/strata-coord/strata/traffic/slowlog"
 )
 
 const (

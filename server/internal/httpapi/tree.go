@@ -14,11 +14,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

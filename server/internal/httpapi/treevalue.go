@@ -6,12 +6,12 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
+	"github.com/strata-coord/strata/internal/recipe/confighttp"
+	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/feed"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
 // Feed implements [tiers.Feeder]. Feeds fail while the tier is unavailable or closed.

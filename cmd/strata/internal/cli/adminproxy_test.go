@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 )
 
 func TestOnlyExplicitAdminURLUsesProxy(t *testing.T) {

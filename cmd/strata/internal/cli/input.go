@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/recipe/large"
 )
 
 // ShowProgress returns a context that reports slow transfers of large values if w is a terminal.

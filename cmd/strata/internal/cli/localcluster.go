@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/resolver"
 )
 

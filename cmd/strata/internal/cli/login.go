@@ -16,10 +16,10 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/internal/textfile"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
 // LoginFlag adds --login, for commands on znodes that ACLs may protect.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/tiers"
 )
 

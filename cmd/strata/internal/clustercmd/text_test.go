@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/divergence"
 )
 

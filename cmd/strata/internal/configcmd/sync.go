@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/internal/filesync"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/filesync"
 	"github.com/strata-coord/strata/internal/retry"
 )
 

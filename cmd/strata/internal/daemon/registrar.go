@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/stopdrain"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
 // storeMember makes dir look like the data directory of a member that has run.

@@ -14,9 +14,9 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/filesync"
 )
 
 // SyncFlags are the options of a file sync, as flags or as keys of a sync entry.

@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/confparse"
-	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 )
 
 // limitFields names the criteria that select the requests to which a rate limit applies. Each is

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 )
 
 // A trial reports which clients a rate limit would throttle. Its table has one row per client, and

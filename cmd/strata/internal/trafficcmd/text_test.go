@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/book"
 )
 
 func TestPrintRequestShowsLatencyErrorAndTag(t *testing.T) {

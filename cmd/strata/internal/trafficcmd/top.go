@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/book"
 )
 
 // topCommand holds the flags of "strata top".

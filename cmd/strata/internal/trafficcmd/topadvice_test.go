@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 )
 
 func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {

@@ -18,10 +18,10 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/capture"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/traffic/advice"
-	"github.com/strata-coord/strata/traffic/book"
-	"github.com/strata-coord/strata/traffic/capture"
 )
 
 // trafficCommand holds the flags of "strata traffic".

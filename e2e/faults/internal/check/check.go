@@ -1,6 +1,6 @@
 // Package check verifies histories of client operations against docs/guarantees.md.
 //
-// Unlike tiers/tiertest/history, it needs neither the zxid of each response, which kazoo and
+// Unlike internal/testkit/history, it needs neither the zxid of each response, which kazoo and
 // Curator do not expose, nor clients in the recording process, and it models restores. An operation
 // is only assumed to take effect between its Call and Return times. Scheduling delays widen that
 // interval, so they can hide a violation but cannot cause one.

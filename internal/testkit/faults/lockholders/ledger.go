@@ -3,7 +3,7 @@ package lockholders
 import (
 	"sync"
 
-	"github.com/strata-coord/strata/tiers/tiertest/history"
+	"github.com/strata-coord/strata/internal/testkit/history"
 )
 
 // Grant describes one acquisition of a lock.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/strata-coord/strata/tiers/tiertest/history"
+	"github.com/strata-coord/strata/internal/testkit/history"
 )
 
 func TestLedgerDetectsViolations(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // zkConn is a connection that follows the timing of ZooKeeper's Java client, on which the server's

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // The flags of a create request.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // OfflineHolderReads is the subject that counts the reads of cached routes that lock holders have

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // Source identifies the replica from which a node serves eventual routes.

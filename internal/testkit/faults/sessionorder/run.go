@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // Deployment controls the nodes of a [Scenario]. Only Dial is called concurrently.

@@ -3,7 +3,7 @@ package sessionorder
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // afterSnapshot calls f to add messages that follow a snapshot of all changes so far.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // Stress describes what a scenario adds to reach the product's limits. The zero value adds nothing.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // timeline is the sequence of a group's states. Position p is the state after p writes.

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"path"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // watchKind names one of the five lists of a setWatches2 request.

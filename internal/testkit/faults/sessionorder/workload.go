@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"path"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // The prefixes of the three tiers under Strata's default routes.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 var origin = tree.Origin{Member: 2, Incarnation: 7}

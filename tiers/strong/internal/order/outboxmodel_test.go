@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // outboxModel drives an Outbox as a member does, and checks the invariants that Outbox documents.

@@ -1,0 +1,146 @@
+package mirror
+
+import (
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/agent/mirror/disk"
+	"github.com/strata-coord/strata/internal/notify"
+)
+
+const (
+	// saveDelay is how long changes are batched before they are written to disk.
+	saveDelay = time.Second
+	// minSaveInterval is the minimum time between two saves, and saveBytesPerSecond limits the
+	// average write rate. A large subtree that changes constantly is therefore saved less often.
+	minSaveInterval    = 5 * time.Second
+	saveBytesPerSecond = 1 << 20
+)
+
+// saver writes a Mirror's cached subtrees to disk in the background. It writes only after changes.
+// The methods of a nil saver do nothing.
+type saver struct {
+	m    *Mirror
+	disk *disk.Disk
+	log  *slog.Logger
+	wake notify.Signal // signals that the cache may have changed
+	stop chan struct{} // closed by close
+	done chan struct{} // closed when run has returned
+	once sync.Once     // guards the closing of stop
+
+	failed bool // the last save failed and was logged; used only by run
+}
+
+func newSaver(m *Mirror) *saver {
+	if m.cfg.Disk == nil {
+		return nil
+	}
+	s := &saver{
+		m: m, disk: m.cfg.Disk, log: m.log, wake: notify.NewSignal(),
+		stop: make(chan struct{}), done: make(chan struct{}),
+	}
+	go s.run()
+	return s
+}
+
+// notify schedules a save because the cache may have changed.
+func (s *saver) notify() {
+	if s == nil {
+		return
+	}
+	s.wake.Set()
+}
+
+// close performs a final save, including the current freshness of every subtree, and stops the
+// saver. It must be called before the subtrees are dropped.
+func (s *saver) close() {
+	if s != nil {
+		s.once.Do(func() { close(s.stop) })
+		<-s.done
+	}
+}
+
+func (s *saver) run() {
+	defer close(s.done)
+	for {
+		select {
+		case <-s.wake:
+		case <-s.stop:
+			s.round(true)
+			return
+		}
+		if !s.sleep(saveDelay) {
+			s.round(true)
+			return
+		}
+		written, left := s.round(false)
+		if left {
+			s.notify()
+		}
+		if !s.sleep(max(minSaveInterval, time.Duration(written)*time.Second/saveBytesPerSecond)) {
+			s.round(true)
+			return
+		}
+	}
+}
+
+// sleep waits for d. It returns false if the saver is stopped first.
+func (s *saver) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-s.stop:
+		return false
+	}
+}
+
+// round writes the changed subtrees to disk. It returns the number of bytes written, and whether
+// some changes could not be saved yet.
+func (s *saver) round(last bool) (written int64, left bool) {
+	at := s.m.cfg.Home()
+	if at.Name == "" { // no member has reported the cluster ID yet
+		return 0, true
+	}
+	news, err := s.disk.Meet(&at)
+	if err == nil {
+		written, left, err = s.copies(&at, news, last)
+	}
+	if err != nil && !s.failed && !errors.Is(err, disk.ErrBusy) {
+		s.log.Warn("failed to save the agent's cache to disk", "err", err)
+	}
+	s.failed = err != nil
+	return written, left || s.failed
+}
+
+func (s *saver) copies(at *disk.Cluster, news, last bool) (written int64, left bool, err error) {
+	var points []disk.Point
+	var used []string
+	for _, c := range s.m.Copies() {
+		used = append(used, c.path)
+		p, all, ok, unsaved := c.stored(at)
+		left = left || unsaved
+		if !ok {
+			continue
+		}
+		points = append(points, p)
+		if all == nil {
+			continue
+		}
+		n, err := s.disk.Save(all)
+		written, news = written+n, true
+		if err != nil {
+			c.markUnsaved()
+			return written, true, err
+		}
+	}
+	if news || last && len(points) > 0 {
+		n, err := s.disk.Index(points)
+		written += n
+		if err != nil {
+			return written, true, err
+		}
+	}
+	return written, left, s.disk.Prune(used, s.m.cfg.Room)
+}

@@ -1,0 +1,342 @@
+// Package confighttp serves versioned configuration over HTTP, so that clients in any language can
+// read, write, compare and roll back values and releases.
+//
+//	mux.Handle("/v1/config/", confighttp.New(confighttp.Config{Node: node}))
+//
+// The [Handler] does not authenticate requests, so the application must restrict access to it.
+// Members and agents serve it on their admin listener. GET /v1/config/openapi.yaml returns the API
+// specification.
+package confighttp
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/api/etag"
+	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/recipe/versions"
+	"github.com/strata-coord/strata/tiers"
+)
+
+//go:embed openapi.yaml
+var description []byte
+
+const (
+	// requestTimeout is how long a request waits for the cluster. A write gets an additional
+	// timeoutPerMiB for each MiB of data. For reads of large values, see whileProgressing.
+	requestTimeout, timeoutPerMiB = 5 * time.Second, time.Second
+	// maxValueSize limits the size of an uploaded value, in bytes. "strata set" can write larger
+	// ones.
+	maxValueSize = 64 << 20
+)
+
+// UnknownVersion is reported in place of a version number if the value's history cannot be read, as
+// at an agent that reaches no member. No conditional write accepts it.
+const UnknownVersion int64 = etag.Unknown
+
+// Config configures a [Handler]. Node is required.
+type Config struct {
+	Node config.Node
+	// Caller returns the ACL identities of the client that sent a request. A change is authorized
+	// and logged with them, in addition to the identities of Node. The values in a rollout's diff
+	// are read with them too. If Caller is nil, only those of Node apply.
+	Caller func(*http.Request) []tiers.Identity
+}
+
+// Handler serves the paths under /v1/config. Its methods may be called concurrently.
+//
+// It serves up to 100,000 long polls at a time, and equal ones share their reads. To end them at a
+// shutdown, cancel the contexts of their requests, for example through http.Server.BaseContext.
+type Handler struct {
+	cfg     Config
+	mux     *http.ServeMux
+	waiting longpoll.Limit
+	turns   chan struct{} // semaphore; see takeTurn
+
+	// The steps of long polls; see request.
+	checks       longpoll.Groups[pollKey, bool]
+	waits, reads longpoll.Groups[pollKey, body]
+}
+
+// New returns a Handler that serves the configuration of cfg.Node.
+func New(cfg Config) *Handler {
+	h := &Handler{
+		cfg: cfg, mux: http.NewServeMux(),
+		waiting: make(longpoll.Limit, longpoll.DefaultLimit), turns: make(chan struct{}, maxTurns),
+	}
+	if cfg.Caller == nil {
+		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
+	}
+	for pattern, answer := range h.routes() {
+		h.mux.HandleFunc(pattern, httpinput.Guard(answer))
+	}
+	return h
+}
+
+// routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
+func (h *Handler) routes() map[string]http.HandlerFunc {
+	return map[string]http.HandlerFunc{
+		"GET /v1/config/log":      jsonHandler(h.log),
+		"GET /v1/config/value":    h.value,
+		"PUT /v1/config/value":    jsonHandler(h.put),
+		"GET /v1/config/values":   h.values,
+		"GET /v1/config/diff":     jsonHandler(h.diff),
+		"PUT /v1/config/rollback": jsonHandler(h.rollback),
+		"GET /v1/config/releases": jsonHandler(h.releases),
+
+		"GET /v1/config/releases/{name}":          h.ifVisible(h.release),
+		"PUT /v1/config/releases/{name}/rollback": h.ifVisible(h.rollbackRelease),
+		"GET /v1/config/releases/{name}/diff":     h.ifVisible(h.diffRollout),
+		"PUT /v1/config/releases/{name}/pause":    h.ifVisible(h.pause),
+		"PUT /v1/config/releases/{name}/resume":   h.ifVisible(h.resume),
+		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
+			httpjson.Send(w, http.StatusOK, "application/yaml", description)
+		},
+	}
+}
+
+// ServeHTTP implements http.Handler.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
+
+// Version is the JSON form of the metadata of one version of a value. Fields may be added.
+type Version struct {
+	Version int64     `json:"version"` // can be UnknownVersion in a [Value]
+	Time    time.Time `json:"time"`
+	// Who lists the identities of the writer, such as "digest:joe" and "ip:10.0.0.7".
+	Who     []string `json:"who"`
+	Member  string   `json:"member,omitempty"` // the member that received the write
+	Message string   `json:"message,omitempty"`
+	Size    int      `json:"size"` // size of the value in bytes
+	Deleted bool     `json:"deleted,omitempty"`
+}
+
+// VersionOf converts a revision to its JSON form.
+func VersionOf(r *tiers.Revision) Version {
+	v := Version{
+		Version: r.Number, Time: r.Time.UTC(), Who: []string{}, Member: r.Member, Message: r.Note,
+		Size: r.Size, Deleted: r.Deleted,
+	}
+	for _, id := range r.Who {
+		v.Who = append(v.Who, id.Scheme+":"+id.ID)
+	}
+	return v
+}
+
+// Log is the version history of a path, as returned by GET /v1/config/log.
+type Log struct {
+	Path     string    `json:"path"`
+	Versions []Version `json:"versions"` // newest first
+}
+
+// LogOf converts the revisions of a path to their JSON form.
+func LogOf(path string, list []tiers.Revision) Log {
+	l := Log{Path: path, Versions: make([]Version, len(list))}
+	for i := range list {
+		l.Versions[i] = VersionOf(&list[i])
+	}
+	return l
+}
+
+// Value is one version of a value with its data. The data is in Value if it is valid UTF-8, and
+// otherwise in ValueBase64. Neither is set if the version is a deletion.
+type Value struct {
+	Path string `json:"path"`
+	Version
+	// Index is a hash that identifies the version. A long poll passes it back to wait for a change.
+	Index uint64 `json:"index"`
+	// StalenessMS is 0 if a quorum has confirmed the read. Otherwise the response reflects every
+	// write that was committed more than this many milliseconds before the read.
+	StalenessMS int64   `json:"staleness_ms,omitempty"`
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 []byte  `json:"value_base64,omitempty"`
+}
+
+// ValueOf converts a revision and its data to their JSON form.
+func ValueOf(path string, r *tiers.Revision, data []byte) Value {
+	v := Value{Path: path, Version: VersionOf(r), Index: indexOf(r)}
+	text := string(data)
+	if r.Deleted {
+		return v
+	} else if utf8.Valid(data) {
+		v.Value = &text
+	} else {
+		v.ValueBase64 = data
+	}
+	return v
+}
+
+// Written is the response to a write or a rollback.
+type Written struct {
+	Path    string `json:"path"`
+	Version int64  `json:"version"` // the version that the change created, or UnknownVersion
+}
+
+func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
+	path := queryParam(r, "path")
+	list, err := config.Log(ctx, h.cfg.Node, path)
+	return LogOf(path, list), err
+}
+
+// versionParam returns the version number in the named query parameter. If the parameter is absent,
+// it picks a default from the path's history: place 0 selects the current version, 1 the one
+// before, and so on.
+func (h *Handler) versionParam(
+	ctx context.Context, r *http.Request, path, key string, place int,
+) (int64, error) {
+	if text := queryParam(r, key); text != "" {
+		n, err := strconv.ParseInt(text, 10, 64)
+		if err != nil || n < 0 {
+			return 0, fmt.Errorf("%w: %s=%s: want a version number", tiers.ErrBadArguments,
+				key, text)
+		}
+		return n, nil
+	}
+	list, err := config.Log(ctx, h.cfg.Node, path)
+	if err == nil && len(list) <= place {
+		err = fmt.Errorf("%s has no version before the current one: %w", path, tiers.ErrNoRevision)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return list[place].Number, nil
+}
+
+func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
+	path := queryParam(r, "path")
+	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	cond, err := parseCondition(r)
+	if err != nil {
+		return nil, err
+	}
+	if cond.zxid, err = parseZxid(r); err != nil {
+		return nil, err
+	}
+
+	// Start a new timeout, so that the upload time does not count against it.
+	ctx, cancel := context.WithTimeout(r.Context(),
+		requestTimeout+time.Duration(len(data)>>20)*timeoutPerMiB)
+	defer cancel()
+	var stat tiers.Stat
+	if r.URL.Query().Has("ttl") {
+		stat, err = h.putExpiring(ctx, r, path, data, cond)
+	} else {
+		message, caller := queryParam(r, "message"), h.cfg.Caller(r)
+		err = cond.write(func(seen *int64) (err error) {
+			if seen != nil {
+				stat, err = config.PutIf(ctx, h.cfg.Node, path, data, *seen, message, caller...)
+			} else {
+				stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return Written{Path: path, Version: NumberOf(ctx, h.cfg.Node, path, &stat)}, nil
+}
+
+// NumberOf returns the number under which a write appears in the path's version history, given the
+// Stat that the write returned. If the history does not contain the write, it returns stat.Version.
+// If the history is unreachable, it returns [UnknownVersion].
+func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.Stat) int64 {
+	if stat.EphemeralOwner != 0 || versions.CheckReadable(node.Tier(), path) != nil {
+		return int64(stat.Version) // no history can contain the znode
+	}
+	var history tiers.View
+	q := versions.Since(path, stat.Mzxid)
+	err := withQuorum(ctx, node, path, func(ctx context.Context) (err error) {
+		// Any replica that has applied the write knows its number.
+		local := q
+		local.Prefix = true
+		history, err = node.Tier().Read(ctx, local)
+		if history.Zxid < stat.Mzxid || isUnreachable(err) {
+			history, err = versions.ReadLatest(ctx, node, q)
+		}
+		history = alignWithZnode(history)
+		return err
+	})
+	if errors.Is(err, errNoQuorum) {
+		history, err = localHistory(ctx, node, q)
+	}
+
+	if r, listed := revisionOf(history.History, stat); listed {
+		return r.Number
+	}
+	lagsBehindWrite := err == nil && history.Staleness > 0 && history.Zxid < stat.Mzxid
+	if isUnreachable(err) || lagsBehindWrite {
+		return UnknownVersion
+	}
+	return int64(stat.Version)
+}
+
+func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
+	path := queryParam(r, "path")
+	if queryParam(r, "version") == "" {
+		return nil, fmt.Errorf("%w: specify the version to roll back to with version=NUMBER",
+			tiers.ErrBadArguments)
+	}
+	n, err := h.versionParam(ctx, r, path, "version", 0)
+	if err != nil {
+		return nil, err
+	}
+	cond, err := parseCondition(r)
+	if err != nil {
+		return nil, err
+	}
+	message, caller := queryParam(r, "message"), h.cfg.Caller(r)
+	var created int64
+	err = cond.write(func(seen *int64) (err error) {
+		if seen != nil {
+			created, err = config.RollbackIf(ctx, h.cfg.Node, path, n, *seen, message, caller...)
+		} else {
+			created, err = config.Rollback(ctx, h.cfg.Node, path, n, message, caller...)
+		}
+		return err
+	})
+	return Written{Path: path, Version: created}, err
+}
+
+// queryParam returns a URL query parameter. Unlike r.FormValue, it never reads the request body.
+func queryParam(r *http.Request, key string) string { return httpinput.Param(r, key) }
+
+// jsonHandler adapts f to an HTTP handler that applies the request timeout and sends f's result as
+// JSON.
+func jsonHandler(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		v, err := f(ctx, r)
+		if changed := (*release.ChangedError)(nil); errors.As(err, &changed) {
+			err = httpjson.WithStatus(http.StatusConflict, err)
+		}
+		if err != nil {
+			httpjson.Error(w, err, releaseStatuses...)
+			return
+		}
+		httpjson.Write(w, v)
+	}
+}
+
+// releaseStatuses maps the errors of releases and rollouts to HTTP statuses.
+var releaseStatuses = []httpjson.Mapping{
+	{Err: release.ErrNoRelease, Status: http.StatusNotFound},
+	{Err: release.ErrNothing, Status: http.StatusConflict},
+	{Err: rollout.ErrNoRollout, Status: http.StatusNotFound},
+	{Err: rollout.ErrState, Status: http.StatusConflict},
+}
