@@ -23,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	recipesteps "github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
@@ -200,7 +201,7 @@ func permissionRows(name, path string) []permissionRow {
 	row := func(operation string, minUser aclUser, ops ...tiers.Op) permissionRow {
 		return permissionRow{operation, minUser, ops}
 	}
-	rule, value, store := tiers.RulePath(path), stage.ValuePath(name, path), own("pieces")
+	rule, value, store := rulepath.Of(path), stage.ValuePath(name, path), own("pieces")
 	settings := serviceSettingsPath + "/" + url.PathEscape(path)
 	return []permissionRow{
 		row("set a rule", asAdmin, createOp(rule, `{"format":"yaml"}`)),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
@@ -89,7 +90,7 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		t.Errorf("transaction with an invalid value = %+v, %v, want ErrBadValue and a rollback",
 			r, err)
 	}
-	if _, err := n.Put(ctx, tiers.RulePath("/config"), []byte("max: 1")); !errors.Is(err,
+	if _, err := n.Put(ctx, rulepath.Of("/config"), []byte("max: 1")); !errors.Is(err,
 		tiers.ErrBadValue) {
 		t.Errorf("Put of a malformed rule = %v, want ErrBadValue", err)
 	}
@@ -132,7 +133,7 @@ type ruleChecker struct {
 const rulesUnder = "/config/n"
 
 func (w *ruleChecker) Notify(ev tiers.Event) {
-	switch rule := tiers.RulePath(rulesUnder); {
+	switch rule := rulepath.Of(rulesUnder); {
 	case ev.Path == rule && ev.Data != nil:
 		w.odd, w.holds = strings.Contains(string(ev.Data), "== 1"), false
 	case ev.Path == rule+"/known" && ev.Type == tiers.NodeCreated:

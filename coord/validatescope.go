@@ -2,6 +2,7 @@ package coord
 
 import (
 	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -19,7 +20,7 @@ func (c *validatingTier) validates(op *tiers.Op) bool {
 	if target, ok := stagedTarget(op.Path); ok {
 		return c.hasChecks(target)
 	}
-	_, isRule := tiers.RulePrefix(op.Path)
+	_, isRule := rulepath.Prefix(op.Path)
 	return isRule || op.Path == stage.PlanPath
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
@@ -30,14 +31,14 @@ func TestNodeReportsWhichWritesItValidates(t *testing.T) {
 	}{
 		"rule":                  {set("/ruled/a"), true},
 		"custom check":          {tiers.Op{Kind: tiers.OpCreate, Path: "/custom", Data: []byte("1")}, true},
-		"compilation":           {set(tiers.RulePath("/new")), true},
+		"compilation":           {set(rulepath.Of("/new")), true},
 		"rollout plan":          {set(stage.PlanPath), true},
 		"staged with a rule":    {set(stage.ValuePath("r", "/ruled/a")), true},
 		"staged without a rule": {set(stage.ValuePath("r", "/plain")), false},
 		"other internal znode":  {set(tiers.OwnPath + "/a"), false},
 		"no rule":               {set("/plain"), false},
 		"create without data":   {tiers.Op{Kind: tiers.OpCreate, Path: "/ruled/a"}, false},
-		"deletion of a rule":    {tiers.Op{Kind: tiers.OpDelete, Path: tiers.RulePath("/ruled")}, false},
+		"deletion of a rule":    {tiers.Op{Kind: tiers.OpDelete, Path: rulepath.Of("/ruled")}, false},
 	} {
 		ops := []tiers.Op{set("/plain"), c.op}
 		if got := turns.Of(tally.Below(n.Tier())).Validates(ops); got != c.want {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +17,7 @@ func TestStoredRuleIsExemptFromRestrictionsOnNewRules(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	awaitSettings(t, n)
-	ctx, path := t.Context(), tiers.RulePath("/app")
+	ctx, path := t.Context(), rulepath.Of("/app")
 	const schema = `{"type":"array","items":{"$ref":"pool.json"}}`
 	rule, text := rules.Rule{Schema: []byte(schema)}, []byte(`{"schema":`+schema+`}`)
 
@@ -54,7 +55,7 @@ func TestValuesOfTransactionShareWorkLimit(t *testing.T) {
 	ctx := t.Context()
 	// indexOf is charged for its worst case, so this check counts much work in little time.
 	rule := `{"checks":[{"cel":"text.indexOf(text) == 0"}]}`
-	if _, err := n.Put(ctx, tiers.RulePath("/"), []byte(rule)); err != nil {
+	if _, err := n.Put(ctx, rulepath.Of("/"), []byte(rule)); err != nil {
 		t.Fatal(err)
 	}
 	var ops []tiers.Op

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/trafficprom"
@@ -373,6 +374,6 @@ func (s *Server) certificates(role string, cert, ca time.Time) []admin.Certifica
 // clients can try another member.
 func forClients(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.ServeHTTP(w, r.WithContext(tiers.ForClient(r.Context())))
+		h.ServeHTTP(w, r.WithContext(requestctx.ForClient(r.Context())))
 	})
 }

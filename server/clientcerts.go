@@ -4,12 +4,11 @@ import (
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // entryOf returns the internal description of a coord.Node or an agent.Agent.
-func entryOf(node tiers.Provider) *apptier.Entry { return apptier.EntryOf(tally.Below(node.Tier())) }
+func entryOf(node tiers.Provider) *apptier.Entry { return apptier.EntryOf(node.Tier()) }
 
 // expiringCertificates lists the listeners whose connected clients have expiring certificates.
 func (s *Server) expiringCertificates() (list []admin.ExpiringCertificates) {

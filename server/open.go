@@ -239,7 +239,7 @@ type attachment struct {
 func (s *Server) attach(a attachment) error {
 	s.attached.Store(true)
 	s.api.sessions.Start(a.tree)
-	entry := apptier.EntryOf(tally.Below(a.tree.Tier()))
+	entry := apptier.EntryOf(a.tree.Tier())
 	s.logs.node.Store(entry.Log)
 	s.useTurns(entry.Turns)
 	s.api.queries.Start(entry.Cluster)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
@@ -40,7 +41,7 @@ func (f flawedCache) ReadsParts() bool                           { return tiers.
 func ignoreLeases(
 	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	if tiers.IsForClient(ctx) {
+	if requestctx.IsForClient(ctx) {
 		ctx = context.Background()
 	}
 	return cache.Tier.Follow(ctx, q, after)
@@ -53,7 +54,7 @@ func rewindForGoCallers(
 ) *tiers.Pending {
 	p := cache.Tier.Follow(ctx, q, after)
 	r, err, done := p.Result()
-	if !done || err != nil || tiers.IsForClient(ctx) || q.Want != tiers.WantData {
+	if !done || err != nil || requestctx.IsForClient(ctx) || q.Want != tiers.WantData {
 		return p
 	}
 	if first, _ := cache.firstResults.LoadOrStore(q.Path, r); r.View.Unchecked {

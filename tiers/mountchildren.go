@@ -102,7 +102,7 @@ func returnsStatOfPath(op *Op) bool {
 func (r *table) uncountedMounts(ctx context.Context, parent string) (n int32) {
 	_, t := r.route(parent)
 	for _, name := range r.mounts(parent) {
-		if !hasZnode(ctx, treeOf(t), strings.TrimSuffix(parent, "/")+"/"+name) {
+		if !hasZnode(ctx, TreeOf(t), strings.TrimSuffix(parent, "/")+"/"+name) {
 			n++
 		}
 	}

@@ -51,7 +51,7 @@ func (p *Pending) predecessorFor(t Tier) (in *Pending, session SessionID) {
 	case by.tier == nil:
 	case !ok && sameTree(by.tier, t):
 		in = p
-	case ok && (by.tier == t || by.tier == treeOf(t)):
+	case ok && (by.tier == t || by.tier == TreeOf(t)):
 		in = address
 	}
 	return in, by.session
@@ -84,7 +84,7 @@ func (o *order) init() {
 func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending {
 	merge := by.resultsMerger(ctx, txn.Ops)
 	if txn.Session != 0 && o.count.Load() > 0 {
-		key := laneKey{txn.Session, treeOf(t)}
+		key := laneKey{txn.Session, TreeOf(t)}
 		o.mu.Lock()
 		if l := o.lanes[key]; l != nil {
 			p := new(Pending)
@@ -105,7 +105,7 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 	by.inFlight.Add(-1)
 	// Record the request under the tier that stores t's tree, because that tier created the
 	// Pending; see SharedTree.
-	routed := route{treeOf(t), txn.Session}
+	routed := route{TreeOf(t), txn.Session}
 	if merge == nil {
 		p.track(routed)
 		return p
@@ -174,7 +174,7 @@ func (o *order) hasLane(session SessionID, t Tier) bool {
 	if o.count.Load() == 0 {
 		return false
 	}
-	key := laneKey{session, treeOf(t)}
+	key := laneKey{session, TreeOf(t)}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lanes[key] != nil
@@ -199,7 +199,7 @@ func (o *order) followWhenComplete(
 		after.Then(func(Receipt, error) { run() })
 		return p
 	}
-	key := laneKey{by.session, treeOf(by.tier)}
+	key := laneKey{by.session, TreeOf(by.tier)}
 	s := &step{run: run}
 	o.mu.Lock()
 	l := o.lanes[key]

@@ -26,7 +26,15 @@ type SharedTree interface{ TreeOf() Tier }
 
 // TreeOf returns the tier that actually stores the znodes that t serves: the underlying tier if t
 // is a [SharedTree], and otherwise t itself.
-func TreeOf(t Tier) Tier { return treeOf(t) }
+func TreeOf(t Tier) Tier {
+	for {
+		s, ok := t.(SharedTree)
+		if !ok {
+			return t
+		}
+		t = s.TreeOf()
+	}
+}
 
 // Router combines several tiers into one tree and is itself a [Tier]. Each path is served by the
 // route with the longest prefix that matches whole path components.

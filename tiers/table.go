@@ -81,22 +81,12 @@ func (r *table) add(t Tier) {
 	if !slices.Contains(r.tiers, t) {
 		r.tiers = append(r.tiers, t)
 	}
-	if t = treeOf(t); !slices.Contains(r.trees, t) {
+	if t = TreeOf(t); !slices.Contains(r.trees, t) {
 		r.trees = append(r.trees, t)
 	}
 }
 
-func treeOf(t Tier) Tier {
-	for {
-		s, ok := t.(SharedTree)
-		if !ok {
-			return t
-		}
-		t = s.TreeOf()
-	}
-}
-
-func sameTree(a, b Tier) bool { return treeOf(a) == treeOf(b) }
+func sameTree(a, b Tier) bool { return TreeOf(a) == TreeOf(b) }
 
 // route returns the prefix and the tier of the route that serves path.
 func (r *table) route(path string) (prefix string, t Tier) {
@@ -135,7 +125,7 @@ func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 		switch {
 		case t == u:
 		case sameTree(t, u):
-			t = treeOf(t)
+			t = TreeOf(t)
 		default:
 			return nil, rejectTxn(txn, i, &ContractError{
 				Tier: "router", Path: op.Path,

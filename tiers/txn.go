@@ -118,7 +118,6 @@ type Txn struct {
 	Note string
 	// Checked is the zxid at which the validation rules for the transaction's data were read. The
 	// member that receives the transaction sets it, so that a later change of a rule is detected.
-	// See [RulesPath].
 	Checked Zxid
 	// Waits declares that the caller handles throttling itself. A rate limit then rejects the
 	// transaction promptly with a *[LimitedError], and the caller waits and resubmits it. [Do]

@@ -107,7 +107,7 @@ func (r *table) ephemerals(q *Query) (ps []subquery) {
 		case ts[i] != t:
 			// Two tiers serve the same tree. Query only the one that stores it, because it has the
 			// stronger consistency guarantees.
-			ts[i] = treeOf(t)
+			ts[i] = TreeOf(t)
 		}
 	}
 	_, own := r.route(q.Path)
@@ -211,7 +211,7 @@ func (r *table) partRoute(path string) partRoute {
 	_, t := r.route(path)
 	route := partRoute{tier: t, contract: t.Contract(path)}
 	if ReadsParts(t) {
-		route.tree = treeOf(t)
+		route.tree = TreeOf(t)
 	}
 	return route
 }

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// clientCountingTier counts the pipelined reads that are marked with tiers.ForClient.
+// clientCountingTier counts the pipelined reads that are marked with requestctx.ForClient.
 type clientCountingTier struct {
 	*memtier.Tier
 	forClient atomic.Int32
@@ -19,7 +20,7 @@ type clientCountingTier struct {
 func (x *clientCountingTier) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	if tiers.IsForClient(ctx) {
+	if requestctx.IsForClient(ctx) {
 		x.forClient.Add(1)
 	}
 	return x.Tier.Follow(ctx, q, after)
@@ -42,7 +43,7 @@ func TestEveryKindOfReadIsMarkedAsClientRequest(t *testing.T) {
 		tier.forClient.Store(0)
 		c.expectReply(send(), jute.CodeOK)
 		if tier.forClient.Load() == 0 {
-			t.Errorf("%s reached the tier without tiers.ForClient, want that mark", name)
+			t.Errorf("%s reached the tier without requestctx.ForClient, want that mark", name)
 		}
 	}
 }

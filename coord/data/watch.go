@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -175,7 +174,7 @@ type version struct {
 // followUntilClosed is like follow, but fails with tiers.ErrClosed when the node or agent stops,
 // which causes no watch event.
 func (w *watch) followUntilClosed(ctx context.Context) error {
-	entry := apptier.EntryOf(tally.Below(w.tier))
+	entry := apptier.EntryOf(w.tier)
 	if entry == nil {
 		return w.follow(ctx)
 	}

@@ -9,7 +9,7 @@
 // other transactions, and reads that accept any local state do not wait.
 //
 // A server's clients must fail over instead of waiting. Servers therefore use [Below], or mark
-// their requests with tiers.ForClient.
+// their requests with requestctx.ForClient.
 package apptier
 
 import (
@@ -23,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/logqueue"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/turns"
@@ -80,8 +81,18 @@ func (e *Entry) Over(t tiers.Tier) tiers.Tier {
 	return &entryTier{t, e, e.Turns.SubtreeReads.NewQueue()}
 }
 
-// EntryOf returns the Entry of a tier from [Entry.Over], and nil for any other tier.
+// Metered is the wrapper with which a node records its application's requests.
+type Metered interface {
+	// Unmetered returns the wrapped tier.
+	Unmetered() tiers.Tier
+}
+
+// EntryOf returns the Entry of a tier from [Entry.Over], which may be [Metered]. It returns nil for
+// any other tier.
 func EntryOf(t tiers.Tier) *Entry {
+	if m, ok := t.(Metered); ok {
+		t = m.Unmetered()
+	}
 	if x, ok := t.(*entryTier); ok {
 		return x.entry
 	}
@@ -105,7 +116,7 @@ func (e *Entry) starting(ctx context.Context) bool {
 	case <-e.Node.Done():
 	default:
 		if !e.Startup.Started() {
-			return !tiers.IsForClient(ctx)
+			return !requestctx.IsForClient(ctx)
 		}
 	}
 	e.started.Store(true)
@@ -232,7 +243,7 @@ func (e *StartingError) Unwrap() error { return e.error }
 
 // AwaitStart waits until the transaction may be submitted again. tiers.AskAgain calls it.
 func (e *StartingError) AwaitStart(ctx context.Context) error {
-	if tiers.IsForClient(ctx) { // await would return immediately, and the caller would spin
+	if requestctx.IsForClient(ctx) { // await would return immediately, and the caller would spin
 		return &tiers.OpError{Op: e.op.Kind.String(), Path: e.op.Path, Err: e.error}
 	}
 	if err := e.tier.await(ctx, e.op.Path, false); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -15,7 +16,7 @@ import (
 // TracedStep is a tracing span that the leader records for the commit or the disk write of a traced
 // transaction.
 type TracedStep struct {
-	Parent     string // parent span; see tiers.WithTrace
+	Parent     string // parent span; see requestctx.WithTrace
 	Name       string
 	Begin, End time.Time
 	Leader     string
@@ -90,7 +91,7 @@ func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	if t == nil || p.Write() == (tiers.WriteID{}) {
 		return
 	}
-	parent := tiers.TraceOf(ctx)
+	parent := requestctx.TraceOf(ctx)
 	if parent == "" || len(parent) > maxParent {
 		return
 	}

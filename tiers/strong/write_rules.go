@@ -5,7 +5,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Rule is a validation rule for znode data; see tiers.RulesPath.
+// Rule is a validation rule for znode data; see rulepath.Root.
 type Rule = tree.Rule
 
 // RulesOf returns the validation rules that apply to path according to the local tree, and a zxid.

@@ -66,7 +66,7 @@ func (r *Rule) encode() ([]byte, error) {
 	return b, nil
 }
 
-// Decode parses a rule in the form in which it is stored at tiers.RulePath.
+// Decode parses a rule in the form in which its znode stores it.
 func Decode(data []byte) (r Rule, err error) {
 	err = validation.Decode(data, &r)
 	return r, err

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/validation"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -101,9 +102,9 @@ func Set(
 	case o.dryRun:
 		return bad, nil
 	}
-	stat, err := data.Put(ctx, t, tiers.RulePath(prefix), record)
+	stat, err := data.Put(ctx, t, rulepath.Of(prefix), record)
 	if err == nil {
-		err = enforce(ctx, t.Tier(), tiers.RulePath(prefix), &stat)
+		err = enforce(ctx, t.Tier(), rulepath.Of(prefix), &stat)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("rule for %s: %w", prefix, err)
@@ -155,7 +156,7 @@ func compileCandidate(ctx context.Context, t Tree, prefix string, r Rule) (*Chec
 		return &Checker{*c}, nil
 	}
 	if record, err := r.encode(); err == nil && validation.OnlyIfNew(refusal) {
-		current, _, err := data.Get(ctx, t, tiers.RulePath(prefix))
+		current, _, err := data.Get(ctx, t, rulepath.Of(prefix))
 		if err == nil && bytes.Equal(current, record) {
 			return Compile(prefix, r)
 		}
@@ -211,7 +212,7 @@ func checkExisting(
 
 // Get returns the rule stored for prefix. It fails with strata.ErrNoNode if there is none.
 func Get(ctx context.Context, t Tree, prefix string) (Stored, error) {
-	record, stat, err := data.Get(ctx, t, tiers.RulePath(prefix))
+	record, stat, err := data.Get(ctx, t, rulepath.Of(prefix))
 	if err != nil {
 		return Stored{}, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
@@ -230,7 +231,7 @@ func stored(prefix string, record []byte, stat *tiers.Stat) (s Stored, err error
 // List returns all stored rules, sorted by prefix.
 func List(ctx context.Context, t Tree) (all []Stored, err error) {
 	var failures retry.Monitor
-	for event, err := range data.Watch(failures.Attach(ctx), t, tiers.RulesPath) {
+	for event, err := range data.Watch(failures.Attach(ctx), t, rulepath.Root) {
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("read the validation rules: %w", err)
@@ -240,7 +241,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 			})
 			return all, nil
 		}
-		prefix, ok := tiers.RulePrefix(event.Path)
+		prefix, ok := rulepath.Prefix(event.Path)
 		if !ok || event.Kind != data.Present {
 			continue
 		}
@@ -255,7 +256,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 
 // Remove deletes the rule stored for prefix. It fails with strata.ErrNoNode if there is none.
 func Remove(ctx context.Context, t Tree, prefix string) error {
-	if err := data.Delete(ctx, t, tiers.RulePath(prefix), data.Recursive()); err != nil {
+	if err := data.Delete(ctx, t, rulepath.Of(prefix), data.Recursive()); err != nil {
 		return fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
@@ -108,7 +109,7 @@ func (t *sessionTable) Open(
 	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
 	stall.OfferReporter(ctx, &t.c.stall)
-	q := protocol.Attach{Timeout: int64(timeout), Counts: !tiers.IsForClient(ctx)}
+	q := protocol.Attach{Timeout: int64(timeout), Counts: !requestctx.IsForClient(ctx)}
 	begun, backoff := time.Now(), retry.Backoff{Min: retryDelay}
 	for p := (throttleBudget{left: tiers.MaxThrottleDelay}); ; {
 		l, err := t.attach(ctx, protocol.KindOpen, nil, q, cut)
@@ -147,7 +148,7 @@ func (t *sessionTable) AttachSeen(
 ) (tiers.Lease, error) {
 	q := protocol.Attach{
 		Session: int64(id), Password: password, Timeout: int64(timeout),
-		Seen: int64(max(seen, t.c.Zxid())), Counts: !tiers.IsForClient(ctx),
+		Seen: int64(max(seen, t.c.Zxid())), Counts: !requestctx.IsForClient(ctx),
 		Connection: writeorder.NewConnection().ID,
 	}
 	return t.attach(ctx, protocol.KindAttach, nil, q, cut)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
@@ -43,7 +44,7 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Splittable {
 		p.Then(func(_ tiers.Receipt, err error) { c.splitWrites.record(err) })
 	}
-	w.record.Trace = tiers.TraceOf(ctx)
+	w.record.Trace = requestctx.TraceOf(ctx)
 	c.rpc.start(c.newWriteCall(w, p))
 	p.EndWith(ctx)
 	return p

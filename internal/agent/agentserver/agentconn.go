@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/sessioninfo"
@@ -279,5 +280,5 @@ func withTrace(ctx context.Context, parent string) context.Context {
 	if parent == "" {
 		return ctx
 	}
-	return tiers.WithTrace(ctx, parent)
+	return requestctx.WithTrace(ctx, parent)
 }

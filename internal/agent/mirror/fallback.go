@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease/leasectx"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -76,7 +77,7 @@ func (t *Tier) isHolder(ctx context.Context, q *tiers.Query) bool {
 	if tiers.AtOrBelow(q.Path, serviceSettingsPath) && q.Want != tiers.WantParts {
 		return false
 	}
-	return leasectx.HeldBy(ctx) || t.stream != nil && tiers.IsForClient(ctx) && t.stream.HasLease(q.Session)
+	return leasectx.HeldBy(ctx) || t.stream != nil && requestctx.IsForClient(ctx) && t.stream.HasLease(q.Session)
 }
 
 // fallbackNeed returns how recent the cache must be to serve a read that no member can.

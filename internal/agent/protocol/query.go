@@ -132,7 +132,7 @@ type Query struct {
 	Watch     WatchSpec
 	After     uint64 // KindFollow only: the request that must precede it, or 0
 	Revision  int64
-	Trace     string // see tiers.WithTrace
+	Trace     string // see requestctx.WithTrace
 	Waits     bool
 	Parts     []Part
 	Contender string

@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -39,7 +38,7 @@ var errNoQuorum = fmt.Errorf("%w: no quorum is reachable", tiers.ErrUnavailable)
 // quorum.
 func isDisconnected(node config.Node) bool {
 	var source any = node
-	if entry := apptier.EntryOf(tally.Below(node.Tier())); entry != nil {
+	if entry := apptier.EntryOf(node.Tier()); entry != nil {
 		source = entry.Conn
 	}
 	reporter, ok := source.(apptier.DisconnectReporter)

@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/internal/cleanup"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,7 +22,7 @@ import (
 // returns p.
 func NodeOf(p tiers.Provider) tiers.Provider {
 	if s, ok := p.(*session.Session); ok {
-		if e := apptier.EntryOf(tally.Below(s.Tier())); e != nil {
+		if e := apptier.EntryOf(s.Tier()); e != nil {
 			return e.Node
 		}
 	}
@@ -33,7 +32,7 @@ func NodeOf(p tiers.Provider) tiers.Provider {
 // LoggerOf returns the logger of the node or agent behind s. If that is unknown, the result
 // discards all records.
 func LoggerOf(s *session.Session) *slog.Logger {
-	if e := apptier.EntryOf(tally.Below(s.Tier())); e != nil && e.Log != nil {
+	if e := apptier.EntryOf(s.Tier()); e != nil && e.Log != nil {
 		return e.Log.Logger
 	}
 	return slog.New(slog.DiscardHandler)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -97,7 +98,7 @@ func TestOnlyOpenZnodesOutsideControlPlaneInherit(t *testing.T) {
 			tiers.Op{Path: "/a", ACL: grantTo(tiers.PermAll, alice), Inherit: tiers.InheritOwned}, false,
 		},
 		"control plane": {
-			tiers.Op{Path: tiers.RulesPath, ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}, false,
+			tiers.Op{Path: rulepath.Root, ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}, false,
 		},
 	} {
 		if got := Inherits(&c.op); got != c.want {

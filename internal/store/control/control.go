@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -117,7 +118,7 @@ func (r *request) authorize(op *tiers.Op) error {
 		return errOperatorOnly
 	}
 	switch dir := tiers.OwnPath + "/" + kind; {
-	case dir == tiers.RulesPath:
+	case dir == rulepath.Root:
 		return r.authorizeRule(op, name, child)
 	case dir == tiers.PiecesPath:
 		return r.authorizeChunk(op, name, child)
@@ -144,7 +145,7 @@ func createsDirectory(op *tiers.Op) bool {
 		return false
 	}
 	switch op.Path {
-	case tiers.OwnPath, tiers.RulesPath, planPath, releasesPath, rolloutsPath, stagedPath,
+	case tiers.OwnPath, rulepath.Root, planPath, releasesPath, rolloutsPath, stagedPath,
 		reportsPath, servicesPath:
 		return createsOpen(op)
 	case tiers.PiecesPath:

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -61,7 +62,7 @@ func TestRecordsHaveNoOtherDescendants(t *testing.T) {
 func TestAnyCallerCreatesDirectoriesOnlyInStandardForm(t *testing.T) {
 	createOnly := []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
 	for _, dir := range []string{
-		tiers.OwnPath, tiers.RulesPath, planPath, releasesPath, rolloutsPath, stagedPath, reportsPath,
+		tiers.OwnPath, rulepath.Root, planPath, releasesPath, rolloutsPath, stagedPath, reportsPath,
 		servicesPath, tiers.PiecesPath,
 	} {
 		standard, other := tiers.OpenACL, createOnly
@@ -159,10 +160,10 @@ func TestChunksRequireWritePermissionOnTheirValue(t *testing.T) {
 }
 
 func TestRulesRequireAdminPermissionOnTheirSubtree(t *testing.T) {
-	rule, teamRule := create(tiers.RulePath("/open"), ""), create(tiers.RulePath("/team"), "")
+	rule, teamRule := create(rulepath.Of("/open"), ""), create(rulepath.Of("/team"), "")
 	activate := func(rule tiers.Op) ops { return ops{create(rule.Path+"/x", ""), remove(rule.Path + "/x")} }
 	privateDir := ops{withACL(create("/open/dir", ""), private), create("/open/dir/leaf", "")}
-	const alias = tiers.RulesPath + "/%2Fopen%"
+	const alias = rulepath.Root + "/%2Fopen%"
 	checkDecisions(t, map[string]decision{
 		"update":   {given: ops{rule}, ops: ops{set(rule.Path, "")}},
 		"delete":   {given: ops{rule}, ops: ops{remove(rule.Path)}},
@@ -172,12 +173,12 @@ func TestRulesRequireAdminPermissionOnTheirSubtree(t *testing.T) {
 		},
 		"delete for /team":    {given: ops{teamRule}, ops: ops{remove(teamRule.Path)}, want: errDenied},
 		"activate for /team":  {given: ops{teamRule}, ops: activate(teamRule), want: errDenied},
-		"missing below /team": {ops: ops{create(tiers.RulePath("/team/a/b"), "")}, want: errDenied},
+		"missing below /team": {ops: ops{create(rulepath.Of("/team/a/b"), "")}, want: errDenied},
 		"delete above a private directory": {
 			given: append(ops{rule}, privateDir...), ops: ops{remove(rule.Path)}, want: errDenied,
 		},
 		"second rule above a private directory": {
-			given: privateDir, ops: ops{create(tiers.RulePath("/open/a"), ""), rule},
+			given: privateDir, ops: ops{create(rulepath.Of("/open/a"), ""), rule},
 			want: errDenied, at: 1,
 		},
 		"child that is created again": {
@@ -185,11 +186,11 @@ func TestRulesRequireAdminPermissionOnTheirSubtree(t *testing.T) {
 		},
 		"root above private system znodes": {
 			given: ops{create("/", ""), withACL(create(systemPath, ""), private)},
-			ops:   ops{create(tiers.RulePath("/"), "")},
+			ops:   ops{create(rulepath.Of("/"), "")},
 		},
 		"name that is no path": {
-			given: ops{create("/", ""), create(tiers.RulesPath+"/open", "")},
-			ops:   ops{remove(tiers.RulesPath + "/open")}, want: errDenied,
+			given: ops{create("/", ""), create(rulepath.Root+"/open", "")},
+			ops:   ops{remove(rulepath.Root + "/open")}, want: errDenied,
 		},
 		"create a second spelling": {
 			given: ops{create("/", "")}, ops: ops{create(alias, "")}, want: errDenied,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -11,13 +12,13 @@ import (
 // permission on the paths that the rule covers. It also authorizes the child znode that a client
 // creates and immediately deletes to activate the rule.
 func (r *request) authorizeRule(op *tiers.Op, name, child string) error {
-	prefix, ok := tiers.RulePrefix(tiers.RulesPath + "/" + name)
+	prefix, ok := rulepath.Prefix(rulepath.Root + "/" + name)
 	switch {
 	case !ok, op.Kind == tiers.OpCreate && !createsOpen(op):
 		return errOperatorOnly
 	case child != "" && r.written[op.Path] != tiers.OpDelete:
 		return errOperatorOnly // a lasting child would block the removal of the rule
-	case child == "" && op.Kind != tiers.OpDelete && op.Path != tiers.RulePath(prefix):
+	case child == "" && op.Kind != tiers.OpDelete && op.Path != rulepath.Of(prefix):
 		return errOperatorOnly // a second spelling of the prefix would shadow its rule
 	}
 	if err := r.require(tiers.PermAdmin, "admin", prefix); err != nil || child != "" {

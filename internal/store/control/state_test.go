@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -49,7 +50,7 @@ func newState() *fakeState {
 		create(rolloutsPath+"/mine", mine), create(rolloutsPath+"/theirs", theirs),
 		create(stagedPath+"/mine/%2Fopen%2Fa", ""), create(stagedPath+"/theirs/%2Fteam", ""),
 		create(reportsPath+"/mine", ""), create(reportsPath+"/theirs", ""),
-		create(releasesPath, ""), create(servicesPath, ""), create(tiers.RulesPath, ""),
+		create(releasesPath, ""), create(servicesPath, ""), create(rulepath.Root, ""),
 		create(tiers.PiecesPath, ""))
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -116,9 +117,9 @@ func TestAnonymousControlPlaneWritesAreRestricted(t *testing.T) {
 	check("claim rollback", denied, write, put(controlDir+"releases/new",
 		`{"name":"new","undid":"applied","changes":[{"path":"/open"}]}`))
 
-	rule := put(tiers.RulePath("/open"), "")
+	rule := put(rulepath.Of("/open"), "")
 	check("rule above private leaf", nil, rule)
-	check("rule above private directory", denied, put(tiers.RulePath("/"), ""))
+	check("rule above private directory", denied, put(rulepath.Of("/"), ""))
 	check("pin rule", denied, rule, put(rule.Path+"/child", ""))
 	rule.Mode = tiers.PersistentSequential
 	check("sequential rule", denied, rule)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -86,7 +87,7 @@ func TestControlPlaneChangeRequiresPermissionOnAffectedPaths(t *testing.T) {
 		return put(controlDir+"rollouts/new", fmt.Sprintf(
 			`{"name":"new","changes":[{"path":"/other"},{"path":%q,"deleted":%v}]}`, path, deleted))
 	}
-	rule, store := put(tiers.RulePath("/app"), ""), controlDir+"pieces/"
+	rule, store := put(rulepath.Of("/app"), ""), controlDir+"pieces/"
 	for _, c := range []struct {
 		name, path string
 		perm       tiers.Perm
@@ -126,8 +127,8 @@ func TestControlPlaneRejectsChangesThatCouldHarmOtherClients(t *testing.T) {
 		"delete an active rollout":   deleteAny(controlDir + "rollouts/mine"),
 		"overwrite a release":        overwrite(controlDir+"releases/applied", "{}"),
 		"restrict a rollout":         replaceACL(controlDir+"rollouts/mine", grantTo(tiers.PermAll, bob)),
-		"second name of a rule":      put(tiers.RulesPath+"/%2Fopen%", ""),
-		"private rule":               putPrivate(tiers.RulePath("/open"), ""),
+		"second name of a rule":      put(rulepath.Root+"/%2Fopen%", ""),
+		"private rule":               putPrivate(rulepath.Of("/open"), ""),
 		"private service settings":   putPrivate(controlDir+"services/%2Fopen", ""),
 		"second name of a service":   put(controlDir+"services/%2fopen", ""),
 		"settings of a system znode": put(controlDir+"services/%2Fzookeeper", ""),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -34,7 +35,7 @@ func TestPrivilegedRequestsRequireSuperUser(t *testing.T) {
 	raise := func(path string) tiers.Op {
 		return tiers.Op{Kind: seqgap.OpRaise, Path: path, Version: 900}
 	}
-	ephemeralRule := put(tiers.RulePath("/open"), "")
+	ephemeralRule := put(rulepath.Of("/open"), "")
 	ephemeralRule.Mode = tiers.Ephemeral
 	for name, test := range map[string]struct {
 		from Level // a replay applies the entries of lower levels without this check
@@ -50,7 +51,7 @@ func TestPrivilegedRequestsRequireSuperUser(t *testing.T) {
 		"create an unknown record":    {Level2, []tiers.Op{put(controlDir+"unknown", "")}},
 		"change the control root":     {Level2, []tiers.Op{overwrite(tiers.OwnPath, "x")}},
 		"protect the control root":    {Level2, []tiers.Op{replaceACL(tiers.OwnPath, grantTo(tiers.PermAll, bob))}},
-		"delete a control directory":  {Level2, []tiers.Op{deleteAny(tiers.RulesPath)}},
+		"delete a control directory":  {Level2, []tiers.Op{deleteAny(rulepath.Root)}},
 		"create an ephemeral rule":    {Level2, []tiers.Op{ephemeralRule}},
 		"limit a read-only znode":     {Level3, []tiers.Op{put(quota, ""), put(quota+limitsName, "count=1,bytes=-1")}},
 		"change a read-only znode":    {ops: []tiers.Op{overwrite("/locked", "x")}},
@@ -61,7 +62,7 @@ func TestPrivilegedRequestsRequireSuperUser(t *testing.T) {
 				d := newDriver(t)
 				d.must(7, openSessionOp, put("/open", ""), putPrivate("/private", ""), put("/locked", ""),
 					replaceACL("/locked", grantTo(tiers.PermRead, tiers.Anyone)),
-					put(tiers.OwnPath, ""), put(tiers.RulesPath, ""), put(limits, ""))
+					put(tiers.OwnPath, ""), put(rulepath.Root, ""), put(limits, ""))
 				d.Raise(level)
 				before, txn := d.Zxid(), &tiers.Txn{Session: 7, Caller: caller.identities, Ops: test.ops}
 				RecordSender(txn)

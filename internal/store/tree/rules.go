@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/store/paths"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Members check values against validation rules before they submit them (see tiers.RulesPath). The
+// Members check values against validation rules before they submit them (see rulepath.Root). The
 // tree does not interpret the rules. It only ensures that no write bypasses a new rule: the member
 // sets Txn.Checked to the zxid at which it read the rules, and the tree rejects the write if a rule
 // has changed since.
@@ -20,10 +21,10 @@ type ruleIndex struct{ by paths.Index[string] }
 // update adjusts the index after the znode at path was created or deleted. It ignores znodes that
 // do not store a rule.
 func (r *ruleIndex) update(path string, there bool) {
-	if !strings.HasPrefix(path, tiers.RulesPath) {
+	if !strings.HasPrefix(path, rulepath.Root) {
 		return
 	}
-	prefix, ok := tiers.RulePrefix(path)
+	prefix, ok := rulepath.Prefix(path)
 	switch {
 	case !ok:
 	case there:
@@ -58,7 +59,7 @@ func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	}
 	c := t.ruled.by.Above(path)
 	for of, more := c.Next(); more; of, more = c.Next() {
-		prefix, _ := tiers.RulePrefix(of)
+		prefix, _ := rulepath.Prefix(of)
 		z := t.znode(of)
 		rules = append(rules, Rule{prefix, z.mzxid, z.data})
 	}
@@ -92,10 +93,10 @@ func (a *txnApplier) checkRulesCurrent(path string) error {
 // authorizeRuleV1 requires admin permission on a rule's prefix or its nearest existing ancestor. It
 // applies only at feature level 1, to match release 0.2.0. Package control supersedes it.
 func (a *txnApplier) authorizeRuleV1(path string) error {
-	if a.level != 1 || !strings.HasPrefix(path, tiers.RulesPath) {
+	if a.level != 1 || !strings.HasPrefix(path, rulepath.Root) {
 		return nil
 	}
-	of, ok := tiers.RulePrefix(path)
+	of, ok := rulepath.Prefix(path)
 	for ok {
 		if z := a.znode(of); z != nil {
 			if !z.acl.Allows(tiers.PermAdmin, a.txn.Caller) {

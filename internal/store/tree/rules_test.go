@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,9 +24,9 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 		_, err = d.Apply(int64(1000+d.n), testOrigin, d.n, &x.Txns[0])
 		return err
 	}
-	rule := tiers.RulePath("/a")
+	rule := rulepath.Of("/a")
 	top := []tiers.Op{put("/a", ""), put("/ab", ""), put("/zookeeper/strata", ""),
-		put(tiers.RulesPath, ""), put(rule, "1")}
+		put(rulepath.Root, ""), put(rule, "1")}
 	known := []tiers.Op{put(rule+"/known", ""),
 		{Kind: tiers.OpDelete, Path: rule + "/known", Version: -1}}
 	for _, level := range []Level{FirstLevel, NewestLevel} {
@@ -90,7 +91,7 @@ func TestRulesRejectWritesValidatedBeforeThem(t *testing.T) {
 	own.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: ann},
 		{Perms: tiers.PermAll &^ tiers.PermAdmin, Who: bob}}
 	d.must(0, own)
-	of := []tiers.Op{put(tiers.RulePath("/own/x/y"), "1")}
+	of := []tiers.Op{put(rulepath.Of("/own/x/y"), "1")}
 	if err := write(of, 0, bob); !errors.Is(err, tiers.ErrNoAuth) {
 		t.Errorf("creating a rule without ADMIN = %v, want ErrNoAuth", err)
 	}

@@ -76,8 +76,8 @@ func (m *Meter) Over(t tiers.Tier) tiers.Tier {
 // Below returns the tier that [Meter.Over] wrapped, or t itself if it is not metered. Servers that
 // record their clients' requests themselves use it to avoid counting them twice.
 func Below(t tiers.Tier) tiers.Tier {
-	if x, ok := t.(interface{ uncounted() tiers.Tier }); ok {
-		return x.uncounted()
+	if x, ok := t.(apptier.Metered); ok {
+		return x.Unmetered()
 	}
 	return t
 }
@@ -98,7 +98,10 @@ func (t *tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf
 // ReadsParts implements tiers.PartsReader.
 func (t *tier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
 
-func (t *tier) uncounted() tiers.Tier { return t.below }
+var _ apptier.Metered = (*tier)(nil)
+
+// Unmetered implements [apptier.Metered].
+func (t *tier) Unmetered() tiers.Tier { return t.below }
 
 // Read implements tiers.Tier.
 func (t *tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {

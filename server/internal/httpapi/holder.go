@@ -19,7 +19,6 @@ import (
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/sessioninfo"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -148,7 +147,7 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 // startErr returns an error while node is starting. Package lock would wait, although the client can
 // use another server.
 func startErr(node tiers.Provider) error {
-	e := apptier.EntryOf(tally.Below(node.Tier()))
+	e := apptier.EntryOf(node.Tier())
 	if e == nil || e.Startup == nil || e.Startup.Started() {
 		return nil
 	}

@@ -125,7 +125,7 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 		if s := node.Status(); s.Checksum != nil && s.Checksum.State == divergence.Diverged {
 			return nil, fmt.Errorf("list the locks: %w", node.ReadyErr())
 		}
-		entry := apptier.EntryOf(tally.Below(node.Tier()))
+		entry := apptier.EntryOf(node.Tier())
 		if err := checkCaughtUp(entry, "list the locks"); err != nil {
 			return nil, err
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/sessioninfo"
-	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,7 +40,7 @@ func (s *Sessions) Init(queries *clusterquery.Service) {
 
 // Start supplies the node.
 func (s *Sessions) Start(node tiers.Provider) {
-	s.entry.Store(apptier.EntryOf(tally.Below(node.Tier())))
+	s.entry.Store(apptier.EntryOf(node.Tier()))
 }
 
 // directory returns nil unless this process runs a member.

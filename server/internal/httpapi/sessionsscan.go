@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -41,7 +42,7 @@ func (s *Sessions) respond(
 		query: q, directory: d, tier: tiers.As(d.Tier(), caller...), pathBytes: maxPathBytes,
 		directories: make(map[string]bool),
 	}
-	return scan.run(tiers.ForClient(ctx))
+	return scan.run(requestctx.ForClient(ctx))
 }
 
 // sessionScan evaluates one query at a member.
