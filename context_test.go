@@ -36,7 +36,7 @@ var results = []error{
 	tiers.ErrInvalidACL, tiers.ErrEphemeral, tiers.ErrBadArguments, tiers.ErrQuotaExceeded,
 	tiers.ErrTooLarge, tiers.ErrBadValue, tiers.ErrNoWatcher, tiers.ErrBadPassword,
 	tiers.ErrRolledBack, tiers.ErrNotTried, tiers.ErrNoSpace, tiers.ErrContract, tiers.ErrNoHistory,
-	tiers.ErrNoRevision, lock.ErrHeld, lock.ErrFree, lock.ErrNoLeader, lock.ErrNoOwner,
+	tiers.ErrNoRevision, lock.ErrHeld, lock.ErrFree, lock.ErrNoLeader,
 	data.ErrNotHeld, large.ErrGone, discovery.ErrReplaced, release.ErrNoRelease, rollout.ErrNoRollout,
 }
 
@@ -63,7 +63,7 @@ func (f *fixture) run(t *testing.T, sentinel error, delay time.Duration) {
 			err := call(ctx)
 			var want string
 			switch {
-			case time.Now().After(deadline) && name != slowCall:
+			case time.Now().After(deadline):
 				want = "a prompt return"
 			case errors.Is(err, errWrongResult),
 				slices.ContainsFunc(results, func(r error) bool { return errors.Is(err, r) }):

@@ -41,8 +41,7 @@
 //     a full disk or a missing quorum. After an attempt that may have been applied, the error does
 //     not match [ErrUnavailable], which promises that a call had no effect.
 //
-// Iterators over changes and lock.Shards.Join run until their context is done, and then end without
-// an error.
+// Iterators over changes run until their context is done, and then end without an error.
 //
 // # Optional integrations
 //

@@ -120,10 +120,6 @@ var holders = map[string]func(ctx context.Context, n lock.Node, health, work cal
 		_ = lock.NewElection(n, "/x", lock.Healthy(health, time.Second, 1)).Run(ctx, nil,
 			func(ctx context.Context, _ *lock.Leadership) error { return work(ctx) })
 	},
-	"lock.Shards": func(ctx context.Context, n lock.Node, health, work call) {
-		_ = lock.NewShards(n, "/x", 1, lock.Healthy(health, time.Second, 1)).Join(ctx, 1,
-			func(ctx context.Context, _ int, _ int64) { _ = work(ctx) })
-	},
 	"shard": func(ctx context.Context, n lock.Node, health, work call) {
 		i := must(shard.Join(ctx, n, "/x", shard.Config{
 			Spec: shard.Spec{Shards: 1}, Name: fmt.Sprintf("%p", n), Healthy: health,

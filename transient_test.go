@@ -122,9 +122,6 @@ func (o outage) run(t *testing.T) {
 	ctx, begun := within(t, callTimeout), time.Now()
 	var all sync.WaitGroup
 	for name, call := range f.calls {
-		if name == slowCall {
-			continue
-		}
 		all.Go(func() {
 			err := call(ctx)
 			if want := o.verify(name, err, time.Since(begun)); want != "" {

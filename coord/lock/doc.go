@@ -7,7 +7,8 @@
 //     whenever the caller leads.
 //   - [Barrier] and [DoubleBarrier] synchronize groups of processes.
 //   - [Counter] is a shared atomic integer.
-//   - [Shards] divides numbered shards among processes. New code should use package shard.
+//
+// Package shard divides numbered shards among processes.
 //
 // Every recipe takes a [Node], such as a *coord.Node or an agent, and a znode path. The path must
 // be on a strong or a readonly route, because the recipes need linearizable writes and sequential
@@ -22,7 +23,6 @@
 //	work(held.Context(), held.Token())
 //
 // Acquiring a free lock costs one write, or two for a Semaphore or Lease. TryAcquire adds a read.
-// [Shards] and package shard store different znodes, so switching between them requires a new path.
 //
 // # Holding a lock safely
 //

@@ -13,7 +13,6 @@ type options struct {
 	curator    bool
 	latch      bool
 	policy     policy
-	keep       time.Duration // grace period set by KeepShards
 }
 
 func newOptions(opts []Option) options {

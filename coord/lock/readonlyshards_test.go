@@ -1,49 +1,12 @@
 package lock_test
 
 import (
-	"context"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata"
-	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
-
-func TestShardsOnReadonlyRouteHaveOneOwnerWithLaggingMember(t *testing.T) {
-	withLaggingClient(t, 0, func(c laggingClients) {
-		const count = 4
-		var owners [count]atomic.Int32
-		var owned [2]atomic.Int32
-		var members sync.WaitGroup
-		defer members.Wait()
-		ctx, stop := context.WithCancel(c.ctx)
-		defer stop()
-		for i, client := range []strata.Client{c.current, c.client} {
-			own := func(ctx context.Context, shard int, _ int64) {
-				if owners[shard].Add(1) > 1 {
-					c.Errorf("shard %d has two owners", shard)
-				}
-				owned[i].Add(1)
-				<-ctx.Done()
-				owned[i].Add(-1)
-				owners[shard].Add(-1)
-			}
-			members.Go(func() {
-				if err := lock.NewShards(client, path, count).Join(ctx, 1, own); err != nil {
-					c.Errorf("Join = %v, want nil", err)
-				}
-			})
-			polltest.Until(c.T, "an even assignment", 10*time.Millisecond, 20*time.Second, func() bool {
-				return int(owned[i].Load()) == count/(i+1)
-			})
-			c.check(lock.NewShards(c.client, path, count).Owner(ctx, 0))
-		}
-	})
-}
 
 func TestShardGroupOnReadonlyRouteIncludesLaggingInstance(t *testing.T) {
 	withLaggingClient(t, 0, func(c laggingClients) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/lease/leasectx"
+	"github.com/strata-coord/strata/internal/recipe/sharding"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,7 +33,7 @@ func (i *Instance) newCallback(ctx context.Context, shard int) (context.Context,
 
 func (c *callback) fail(err error) {
 	c.err.CompareAndSwap(nil, &err)
-	c.cancel(lostError(err))
+	c.cancel(sharding.Lost(err))
 }
 
 // failure returns the first error that was passed to fail, or nil.

@@ -24,15 +24,15 @@ var (
 	// ErrMoved is the cause of a callback's or request's context after a planned move, including
 	// one that [Instance.Close] started. The lease is still valid, so a primary can flush its state
 	// within Config.HandoverTimeout.
-	ErrMoved = errors.New("the shard has moved")
+	ErrMoved = sharding.ErrMoved
 	// ErrLost is wrapped by the cause of a callback's or request's context after a failure, such as
 	// an expired session or a failed health check. Another primary may start at any moment.
 	ErrLost = lock.ErrLost
 	// ErrStalled indicates that Config.Primary did not call ready within Config.PrepareTimeout. Its
 	// context is then canceled with a cause that wraps both ErrStalled and [ErrLost].
 	ErrStalled = errors.New("the Primary function did not call ready within the PrepareTimeout")
-	// ErrMismatch indicates that the group has another [Spec] or key hash, or that lock.Shards uses
-	// its path.
+	// ErrMismatch indicates that the group has another [Spec] or key hash, or that its path holds
+	// other data, such as a group that lock.Shards of release 0.11.0 or earlier has stored.
 	ErrMismatch = sharding.ErrMismatch
 	// ErrNotPrimary indicates that a request was not executed, because it did not reach the shard's
 	// primary. It is safe to retry.
@@ -116,22 +116,20 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-const (
-	maxLabel        = 255
-	healthThreshold = 3
-)
+const maxLabel = 255
 
-// layout applies the defaults to c, validates it and returns the group's storage layout.
-func (c *Config) layout(path string) (*sharding.Records, error) {
+// memberConfig applies the defaults to c, validates it and converts its settings.
+func (c *Config) memberConfig(path string) (*sharding.Config, error) {
 	c.Name, c.Weight = cmp.Or(c.Name, c.Addr, sharding.Unnamed), cmp.Or(c.Weight, 1)
 	c.HealthInterval, c.MaxMoves = cmp.Or(c.HealthInterval, time.Second), cmp.Or(c.MaxMoves, 16)
 	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, time.Minute)
 	c.HandoverTimeout = cmp.Or(c.HandoverTimeout, 5*time.Second)
-	r := &sharding.Records{
-		Path: path,
-		Spec: sharding.Spec{
+	r := &sharding.Config{
+		Group: sharding.Group{Path: path, Spec: sharding.Spec{
 			Shards: c.Spec.Shards, Secondaries: c.Spec.Secondaries, Hash: sharding.HashName,
-		},
+		}},
+		Health: sharding.Health{Check: c.Healthy, Interval: c.HealthInterval},
+		Logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)).With("group", path),
 		Self: sharding.Record{
 			Endpoint: sharding.Endpoint{Name: c.Name, Addr: c.Addr, Zone: c.Zone},
 			MaxMoves: c.MaxMoves, Prepare: c.PrepareTimeout, Handover: c.HandoverTimeout,

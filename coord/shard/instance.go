@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -44,30 +43,17 @@ const failedJoinTimeout = 250 * time.Millisecond
 // ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins
 // with its loaded shards if its session is lost. It recreates a group that has been deleted.
 func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instance, error) {
-	layout, err := cfg.layout(path)
+	member, err := cfg.memberConfig(path)
 	if err = cmp.Or(steps.CheckPath(path), err, ctxerr.Of(ctx)); err != nil {
 		return nil, fmt.Errorf("join %s: %w", path, err)
 	}
-	i := &Instance{node: node, path: path, cfg: cfg, endpoint: layout.Self.Endpoint,
+	i := &Instance{node: node, path: path, cfg: cfg, endpoint: member.Self.Endpoint,
 		done: make(chan struct{}), serving: make(map[int]*tenure)}
-	var replica func(context.Context, int, func(), context.CancelCauseFunc) error
+	member.Node, member.Own = node, i.own
 	if cfg.Replica != nil {
-		replica = i.runReplica
+		member.Replica = i.runReplica
 	}
-	i.member = sharding.NewMember(sharding.Config{
-		Path: path, Layout: layout, Endpoint: i.endpoint, Weight: cfg.Weight,
-		Prepare: cfg.PrepareTimeout, MaxCopies: cfg.MaxCopies,
-		Health: sharding.Health{
-			Check: cfg.Healthy, Interval: cfg.HealthInterval, Threshold: healthThreshold,
-			Probation: true,
-		},
-		Logger:  cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("group", path),
-		Session: node.Session,
-		Campaign: func(ctx context.Context, path string) (sharding.Lock, error) {
-			return lock.NewElection(node, path).Campaign(ctx, []byte(cfg.Name))
-		},
-		Replica: replica, Own: i.own, Moved: ErrMoved, Lost: lostError,
-	})
+	i.member = sharding.NewMember(*member)
 	i.running, i.leave = context.WithCancelCause(context.WithoutCancel(ctx))
 	go func() {
 		defer close(i.done)
@@ -80,8 +66,6 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 	}
 	return i, nil
 }
-
-func lostError(cause error) error { return fmt.Errorf("%w: %w", ErrLost, cause) }
 
 // ReadyErr reports whether the instance has started, for use in a readiness probe. It does not
 // block. It fails with strata.ErrUnavailable until the instance has received its assignments and

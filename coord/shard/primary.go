@@ -61,7 +61,7 @@ func (i *Instance) own(assigned context.Context, task *sharding.Task) error {
 		}
 	}()
 	if i.awaitEnd(assigned, shard, t, missed) {
-		cancel(lostError(fmt.Errorf("%w of %v", ErrStalled, i.cfg.PrepareTimeout)))
+		cancel(sharding.Lost(fmt.Errorf("%w of %v", ErrStalled, i.cfg.PrepareTimeout)))
 	}
 	if errors.Is(context.Cause(assigned), ErrMoved) {
 		awaitAll(ctx, i.cfg.HandoverTimeout, t.idle)

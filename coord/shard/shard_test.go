@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
@@ -300,10 +300,6 @@ func TestJoinRejectsInvalidOrMismatchedSpec(t *testing.T) {
 				t.Errorf("Join with %+v = %v, want %v", spec, err, want)
 			}
 		}
-		err := lock.NewShards(node, path, 4).Join(t.Context(), 1, nil)
-		if !errors.Is(err, lock.ErrShardMismatch) {
-			t.Errorf("lock.Shards at the group's path: %v, want ErrShardMismatch", err)
-		}
 	})
 }
 
@@ -326,5 +322,67 @@ func TestJoinRejectsInvalidAddr(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+func TestJoinRejectsEventualRoute(t *testing.T) {
+	contract := memtier.Full
+	contract.Tier, contract.Linearizable, contract.ReplicatedZxids = "eventual", false, false
+	clustertest.Run(t, memtier.Options{Contract: contract}, func(t *testing.T, c *clustertest.Cluster) {
+		node := c.NewNode()
+		defer node.Leave()
+		_, err := shard.Join(t.Context(), node, path, shard.Config{Spec: shard.Spec{Shards: 1}})
+		if !errors.Is(err, tiers.ErrContract) {
+			t.Errorf("Join on an eventual route = %v, want ErrContract", err)
+		}
+	})
+}
+
+func TestPrimariesFollowWeightsAndMoveOnlyToNewcomer(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 12}, func(t *testing.T, g *group) {
+		a, router := g.join("a", shard.Config{}), g.router()
+		g.expect(router, "a:12")
+		g.join("b", shard.Config{Weight: 2})
+		g.expect(router, "a:4 b:8")
+		before := g.status().Routes
+		g.join("c", shard.Config{})
+		g.expect(router, "a:3 b:6 c:3")
+		for n, old := range before {
+			if now := router.Shard(n); now.Token != old.Token && now.Primary.Name != "c" {
+				t.Errorf("route changed from %+v to %+v, want moves only to c", old, now)
+			}
+		}
+		a.Close() // the coordinator
+		g.expect(router, "b:8 c:4")
+		g.nodes["c"].Leave() // c rejoins with a new session
+		g.expect(router, "b:8 c:4")
+	})
+}
+
+func TestHangingHealthCheckFailsOncePerInterval(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+		var hangs atomic.Int32 // the number of further calls that hang
+		g.join("a", shard.Config{Healthy: func(ctx context.Context) error {
+			if hangs.Add(-1) >= 0 {
+				<-ctx.Done()
+				time.Sleep(time.Millisecond)
+			}
+			return ctx.Err()
+		}})
+		g.join("b", shard.Config{})
+		router := g.router()
+		g.expect(router, "a:1 b:1")
+		before := []int64{router.Shard(0).Token, router.Shard(1).Token}
+
+		hangs.Store(2) // one fewer than makes the instance unhealthy
+		g.expect(router, "a:1 b:1")
+		if now := []int64{router.Shard(0).Token, router.Shard(1).Token}; !slices.Equal(now, before) {
+			t.Errorf("tokens after two timeouts = %v, want %v", now, before)
+		}
+		hangs.Store(100)
+		g.expect(router, "b:2")
+		hangs.Store(0)
+		clustertest.Advance(5 * time.Second)
+		g.expect(router, "a:1 b:1")
 	})
 }

@@ -1,6 +1,8 @@
 package shard_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
@@ -40,4 +42,25 @@ func TestCoordinatorAnnouncesSeats(t *testing.T) {
 			t.Errorf("the parent of the assignments = %q, %v; want %q", got, err, want)
 		}
 	})
+}
+
+// The cluster deletes the lock znodes of a group of lock.Shards after its last worker has left.
+func TestGroupOfLockShardsIsRefusedWithRemedy(t *testing.T) {
+	for name, znodes := range map[string]map[string]string{
+		"with locks": {"/count": "2", "/members": "", "/shards/0": ""},
+		"stopped":    {"/count": "2", "/members": ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+				g.store(znodes)
+				node := g.node("a")
+				defer node.Leave()
+				_, err := shard.Join(t.Context(), node, path, shard.Config{Spec: g.spec})
+				const remedy = "stop all workers of that group, and use shard.Join at a new path"
+				if !errors.Is(err, shard.ErrMismatch) || !strings.Contains(err.Error(), remedy) {
+					t.Errorf("Join = %v, want ErrMismatch with %q", err, remedy)
+				}
+			})
+		})
+	}
 }

@@ -30,10 +30,10 @@ var (
 	errAssignmentsDeleted = errors.New("another client deleted the assignments")
 )
 
-// coordinator connects the planner to the [Records] layout. It reads the group once, and then works
+// coordinator connects the planner to the znodes of a [Group]. It reads the group once, and then works
 // only on the changes.
 type coordinator struct {
-	*Records
+	*Group
 	term    term
 	barrier tiers.Zxid // this coordinator's first write
 	began   time.Time
@@ -56,24 +56,24 @@ const barrierData = `{"seats":true}`
 
 // coordinate assigns the shards while this member is the coordinator. It returns if a write of
 // assignments fails, because its in-memory state may then differ from the stored one.
-func (r *Records) coordinate(ctx context.Context, t term) error {
-	if err := steps.MakeAll(ctx, t.tier(), r.assignmentsPath()); err != nil {
+func (g *Group) coordinate(ctx context.Context, t term) error {
+	if err := steps.MakeAll(ctx, t.tier, g.assignmentsPath()); err != nil {
 		return err
 	}
 	// Write a barrier. Once the change feed has delivered it, the feed has also delivered all
 	// assignments that previous coordinators wrote.
-	receipt, err := t.commit(ctx, setOp(r.assignmentsPath(), []byte(barrierData)))
+	receipt, err := t.commit(ctx, setOp(g.assignmentsPath(), []byte(barrierData)))
 	if err != nil {
 		return err
 	}
-	c := &coordinator{Records: r, term: t, barrier: receipt.Zxid, began: time.Now(),
-		wake: notify.NewSignal(), state: NewState(r.Path),
+	c := &coordinator{Group: g, term: t, barrier: receipt.Zxid, began: time.Now(),
+		wake: notify.NewSignal(), state: NewState(g.Path),
 		roster: roster{recoveredAt: t.since.Add(t.session.Timeout())}}
 	var feed sync.WaitGroup
 	defer feed.Wait()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	feed.Go(func() { stop(Follow(ctx, t.tier(), r.Path, c.observe)) })
+	feed.Go(func() { stop(Follow(ctx, t.tier, g.Path, c.observe)) })
 	for !c.start() {
 		if err := c.wake.WaitFor(ctx, settleTime/4); err != nil {
 			return err

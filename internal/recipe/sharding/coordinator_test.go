@@ -11,9 +11,9 @@ import (
 func TestCoordinatorWaitsForInstances(t *testing.T) {
 	const path = "/shards"
 	c := &coordinator{
-		Records: &Records{Path: path, Spec: Spec{Shards: 4}},
-		began:   time.Now().Add(time.Hour), // maxSettleTime never passes
-		state:   NewState(path),
+		Group: &Group{Path: path, Spec: Spec{Shards: 4}},
+		began: time.Now().Add(time.Hour), // maxSettleTime never passes
+		state: NewState(path),
 	}
 	if c.start() {
 		t.Fatal("the coordinator started without instances")
@@ -26,7 +26,7 @@ func TestCoordinatorWaitsForInstances(t *testing.T) {
 }
 
 func TestCoordinatorResignsIfItsBarrierWasDeleted(t *testing.T) {
-	c := &coordinator{Records: &Records{Path: "/shards"}, barrier: 7, began: time.Unix(10, 0)}
+	c := &coordinator{Group: &Group{Path: "/shards"}, barrier: 7, began: time.Unix(10, 0)}
 	if _, err := c.observe(Update{Reset: true, Fresh: c.began.Add(-time.Second)}); err != nil {
 		t.Errorf("observe from before the barrier = %v, want nil", err)
 	}

@@ -1,11 +1,11 @@
-// Package sharding is the implementation that package shard and lock.Shards share.
+// Package sharding assigns the shards of package shard, and runs them in an instance.
 //
 // A [Member] registers in a session, follows its assignments and runs the application's callbacks.
-// It also campaigns to become the coordinator, whose planner decides the assignments. A [Layout]
-// stores them: [Lists] for lock.Shards, and [Records] for package shard.
+// It also campaigns to become the coordinator, whose planner decides the assignments. [Group]
+// describes the znodes that store them.
 //
-// In the [Records] layout, a roster derives the instances from the registrations, so that an
-// instance outlives its sessions. The roster and the planner are pure functions of their inputs.
+// A roster derives the instances from the registrations, so that an instance outlives its sessions.
+// The roster and the planner are pure functions of their inputs.
 //
 // Assignments only express intent. A member acts as the primary of a shard only while it holds the
 // shard's mutex, so no mistake of a coordinator can cause two primaries. See
@@ -19,7 +19,4 @@
 // capacity.go applies the instances' limits of copies. task.go owns the deadline by which an
 // instance must be ready, and blame.go decides whether the instance or the shard is at fault when
 // that deadline passes.
-//
-// The same planner serves lock.Shards, for which lists_coordinator.go only reads and stores the
-// released format.
 package sharding

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/strata-coord/strata/internal/recipe/steps"
@@ -42,8 +41,8 @@ func SetDrained(ctx context.Context, t tiers.Tier, group, name string, drained b
 
 // warnIfDrained logs a warning if an operator has drained this member's name. The drain never
 // expires, because it guards data, so it can stem from an earlier instance.
-func (r *Records) warnIfDrained(ctx context.Context, t tiers.Tier, log *slog.Logger) {
-	query := tiers.Query{Path: drainPath(r.Path, r.Self.Name), Want: tiers.WantStat}
+func (m *Member) warnIfDrained(ctx context.Context, t tiers.Tier) {
+	query := tiers.Query{Path: drainPath(m.cfg.Path, m.cfg.Self.Name), Want: tiers.WantStat}
 	var v tiers.View
 	err := retry.Do(ctx, retry.Transient, func() (err error) {
 		v, err = t.Read(ctx, query)
@@ -52,7 +51,7 @@ func (r *Records) warnIfDrained(ctx context.Context, t tiers.Tier, log *slog.Log
 	if err != nil {
 		return
 	}
-	log.Warn(`the shard instance starts drained and receives no shards; if the drain was meant for an earlier instance with this name, undo it with "strata shards drain --undo"`,
-		"name", r.Self.Name, "reason", "an operator drained this name",
+	m.cfg.Logger.Warn(`the shard instance starts drained and receives no shards; if the drain was meant for an earlier instance with this name, undo it with "strata shards drain --undo"`,
+		"name", m.cfg.Self.Name, "reason", "an operator drained this name",
 		"age", max(time.Since(time.UnixMilli(v.Stat.Ctime)), 0).Round(time.Second))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/coord/lock"
+
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
@@ -11,40 +13,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Lock is a held mutex. *lock.Held implements it.
-type Lock interface {
-	Context() context.Context
-	Path() string
-	Release(context.Context) error
-}
-
 // term is one member's tenure as the coordinator.
 type term struct {
 	session *session.Session
-	view    tiers.Tier // of the session's tier; see steps.Consistent
+	tier    tiers.Tier // a view of the session's tier; see steps.Consistent
 	znode   string     // exists only during the tenure
 	since   time.Time  // when the member obtained the session
 }
 
-func (t term) tier() tiers.Tier { return t.view }
-
 // commit applies ops atomically, unless the term has ended.
 func (t term) commit(ctx context.Context, ops ...tiers.Op) (tiers.Receipt, error) {
 	fenced := append([]tiers.Op{checkOp(t.znode)}, ops...)
-	return tiers.Do(ctx, t.tier(), tiers.Txn{Session: t.session.ID(), Ops: fenced})
+	return tiers.Do(ctx, t.tier, tiers.Txn{Session: t.session.ID(), Ops: fenced})
 }
 
 // lead campaigns to become the coordinator, and coordinates whenever it wins, until ctx is done.
 // After an error it resigns, so that a member with a better connection can take over.
 func (m *Member) lead(ctx context.Context, s *session.Session) {
 	since := time.Now()
+	election := lock.NewElection(m.cfg.Node, m.cfg.electionPath())
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
-		held, err := m.cfg.Campaign(ctx, m.cfg.Layout.electionPath())
+		held, err := election.Campaign(ctx, []byte(m.cfg.Self.Name))
 		if err == nil {
 			leading, stop := leasectx.Join(ctx, held.Context())
 			view := steps.Consistent(s.Tier())
-			err = m.cfg.Layout.coordinate(leading, term{s, view, held.Path(), since})
+			err = m.cfg.coordinate(leading, term{s, view, held.Path(), since})
 			stop()
 			// Release blocks at most until the session ends, which also ends the term.
 			_ = held.Release(context.WithoutCancel(ctx))

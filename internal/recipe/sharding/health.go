@@ -7,33 +7,27 @@ import (
 	"time"
 )
 
-// Health configures a member's health check, which runs once for all of its shards. The member
-// becomes unhealthy after Threshold consecutive failures, and healthy after as many successes.
+// healthThreshold is the number of consecutive results that change a member's health.
+const healthThreshold = 3
+
+// Health configures a member's health check, which runs once for all of its shards. The member is
+// unhealthy until a call has passed. It then becomes unhealthy after healthThreshold consecutive
+// failures, and healthy after as many successes.
 type Health struct {
-	Check     func(context.Context) error // nil disables the check
-	Interval  time.Duration               // also the timeout of each call
-	Threshold int
-	// Probation makes the first call immediately, and the member unhealthy until a call has passed.
-	Probation bool
+	Check    func(context.Context) error // nil disables the check
+	Interval time.Duration               // also the timeout of each call
 }
 
-// UnhealthyError is passed to Config.Lost when the health check has failed.
-type UnhealthyError struct{ Err error }
-
-func (e *UnhealthyError) Error() string { return "the health check failed: " + e.Err.Error() }
-func (e *UnhealthyError) Unwrap() error { return e.Err }
-
 // monitor runs the check until ctx is done. It calls report with the last error when the member
-// becomes unhealthy, and with nil when it recovers. With Probation, it also reports the first
-// result.
+// becomes unhealthy, and with nil when it recovers. It also reports the first result.
 func (h Health) monitor(ctx context.Context, report func(error)) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	tick := time.NewTicker(h.Interval)
 	defer tick.Stop()
 	var running chan error // the result of a call that has not returned yet
-	healthy, streak := !h.Probation, 0
-	for first, unproven := h.Probation, h.Probation; ctx.Err() == nil; first = false {
+	healthy, streak := false, 0
+	for first, unproven := true, true; ctx.Err() == nil; first = false {
 		if !first {
 			select {
 			case <-tick.C:
@@ -46,7 +40,7 @@ func (h Health) monitor(ctx context.Context, report func(error)) {
 		if healthy == (err == nil) {
 			streak = 0
 		}
-		if (streak >= h.Threshold || first || unproven && err == nil) && ctx.Err() == nil {
+		if (streak >= healthThreshold || first || unproven && err == nil) && ctx.Err() == nil {
 			healthy, streak, unproven = err == nil, 0, unproven && err != nil
 			report(err)
 		}

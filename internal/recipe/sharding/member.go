@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/lock"
+
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/logqueue"
@@ -21,42 +23,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Layout stores the members of a group and their assignments.
-type Layout interface {
-	// verify returns ErrMismatch unless this member's shard configuration, such as the shard count,
-	// matches the stored one. If it succeeds, the caller must call release after leaving the group.
-	verify(ctx context.Context, s *session.Session) (release func(), err error)
-	// registration returns the ephemeral znode that represents a member.
-	registration(id string, r report) (path string, data []byte)
-	// rewritable reports whether a member may update that znode. If not, it registers again when
-	// its health changes.
-	rewritable() bool
-	// follow passes a member's assignments to its worker, until ctx is done or an error occurs.
-	follow(ctx context.Context, w *worker) error
-	// depart is called before a member that leaves the group deletes its registration.
-	depart(s *session.Session, id string)
-	electionPath() string
-	// coordinate assigns shards, until ctx is done or an error occurs.
-	coordinate(ctx context.Context, t term) error
-}
+// ErrMoved is the context.Cause that callbacks see when their shard is reassigned to another member.
+var ErrMoved = errors.New("the shard has moved")
 
-// Config configures a [Member]. The locks are supplied by the caller, because package lock imports
-// this package.
+// Lost converts a failure, such as a lost session or a failed health check, to the context.Cause
+// that the canceled callbacks see.
+func Lost(cause error) error { return fmt.Errorf("%w: %w", lock.ErrLost, cause) }
+
+// Config configures a [Member].
 type Config struct {
-	Path     string
-	Layout   Layout
-	Endpoint Endpoint // published for each shard of which the member has a copy
-	Weight   int
-	Prepare  time.Duration // the length of a Task's deadline
-	Health   Health
-	Logger   *slog.Logger
-	// MaxCopies, unless it is 0, is the number of replicas above which new ones wait for those that
-	// are being unloaded.
-	MaxCopies int
+	Group
+	Node   lock.Node
+	Self   Record // the member's endpoint, limits and initial weight
+	Health Health
+	Logger *slog.Logger
 
-	Session func(context.Context) (*session.Session, error)
-	// Campaign acquires the mutex at path, which makes the member the coordinator.
-	Campaign func(ctx context.Context, path string) (Lock, error)
 	// Replica, if not nil, runs while the member has any role for a shard, and continues when the
 	// session is lost. It calls ready once the member could become the primary. It must
 	// return an error if it returns before ctx is done. To withdraw a failed copy before it
@@ -65,13 +46,6 @@ type Config struct {
 	// Own acquires the mutex at LockPath, acts as the primary until ctx is done, and releases the
 	// mutex. It is called again with the same task if it returns early.
 	Own func(ctx context.Context, task *Task) error
-
-	// Moved is the context.Cause that the Own and Replica callbacks see when their shard is
-	// reassigned to another member. It may be nil.
-	Moved error
-	// Lost converts a failure, such as a lost session or a failed health check, to the
-	// context.Cause that the canceled callbacks see.
-	Lost func(error) error
 }
 
 // Member is one participant in a group. Its methods are safe for concurrent use.
@@ -81,8 +55,11 @@ type Member struct {
 	process string        // the prefix of its registrations' IDs
 	wake    notify.Signal // the registration may need an update
 	// delays has the last failure to register the member or to update its registration.
-	delays        retry.Monitor
-	hasRegistered bool // owned by Run
+	delays retry.Monitor
+
+	// Run owns these fields.
+	hasRegistered bool
+	verified      bool // the group has had cfg.Spec
 
 	mu        sync.Mutex    // guards the fields below
 	changed   chan struct{} // closed and replaced by each update
@@ -91,28 +68,26 @@ type Member struct {
 	replicas  map[int]*replica
 	failures  failures
 	probed    string
-	checked   bool        // the member's health is known
-	healthErr error       // nil while the member is healthy
-	onHealth  func(error) // applies a change of health to the current registration, if any
-	seated    *worker     // the current registration's, once its assignments are complete
-	ready     bool        // see ReadyErr
-	exited    error       // why Run returned; nil until then
+	checked   bool    // the member's health is known
+	healthErr error   // nil while the member is healthy
+	worker    *worker // the current registration's, or nil
+	seated    *worker // the same, once its assignments are complete
+	ready     bool    // see ReadyErr
+	exited    error   // why Run returned; nil until then
 	// These record whether any load has ever succeeded, and whether any has missed its deadline.
 	hasLoaded, missedLoad bool
 }
 
 const unpublished = -1
 
-var errRecovered = errors.New("the health check passes again")
-
 // NewMember returns a member that joins its group when Run is called.
 func NewMember(cfg Config) *Member {
 	logs := logqueue.Open(cfg.Logger)
 	cfg.Logger = logs.Logger
 	return &Member{cfg: cfg, logs: logs, process: rand.Text(), wake: notify.NewSignal(),
-		changed: make(chan struct{}), weight: cfg.Weight, published: unpublished,
+		changed: make(chan struct{}), weight: cfg.Self.Weight, published: unpublished,
 		replicas: make(map[int]*replica), failures: newFailures(),
-		checked: cfg.Health.Check == nil || !cfg.Health.Probation}
+		checked: cfg.Health.Check == nil}
 }
 
 // Run keeps the member in its group, across session losses, until ctx is done or a permanent error
@@ -134,7 +109,7 @@ func (m *Member) Run(ctx context.Context) error {
 		if err := m.await(ctx, func() bool { return m.checked }); err != nil {
 			return err
 		}
-		s, err := m.cfg.Session(ctx)
+		s, err := m.cfg.Node.Session(ctx)
 		if err != nil {
 			return err
 		}
@@ -149,11 +124,11 @@ func (m *Member) Run(ctx context.Context) error {
 		return err
 	})
 	if ctx.Err() != nil {
-		m.stopReplicas(m.cfg.Moved)
+		m.stopReplicas(ErrMoved)
 		m.update(func() { m.exited = tiers.ErrClosed })
 		return nil
 	}
-	m.stopReplicas(m.cfg.Lost(err))
+	m.stopReplicas(Lost(err))
 	m.update(func() { m.exited = err })
 	return err
 }
@@ -169,19 +144,14 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 	defer stop()
 	// Verify the shard configuration first: a member that disagrees with the stored one, for
 	// example on the shard count, must not become the coordinator.
-	release, err := m.cfg.Layout.verify(m.delays.Attach(inSession), s)
-	if err != nil {
+	if err := m.verifySpec(m.delays.Attach(inSession), s); err != nil {
 		return err
 	}
-	defer release()
 	var campaign sync.WaitGroup
 	defer campaign.Wait()
 	defer stop()
 	campaign.Go(func() { m.lead(inSession, s) })
-	var unhealthy *UnhealthyError
-	return retry.Do(inSession, func(err error) bool {
-		return errors.Is(err, errRecovered) || errors.As(err, &unhealthy)
-	}, func() error { return m.register(ctx, s) })
+	return m.register(ctx, s)
 }
 
 // register registers the member under a new ID and runs its shards. It returns the reason why the
@@ -191,24 +161,19 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	defer end(nil)
 	active, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	defer context.AfterFunc(ended, func() { stop(m.cfg.Lost(context.Cause(ended))) })()
+	defer context.AfterFunc(ended, func() { stop(Lost(context.Cause(ended))) })()
 
-	layout := m.cfg.Layout
 	w := newWorker(active, m, s, m.process+"-"+rand.Text()[:8])
 	var status report
 	m.update(func() {
 		status, _ = m.report()
-		m.onHealth = func(healthErr error) { end(cmp.Or(healthErr, errRecovered)) }
-		if layout.rewritable() {
-			m.onHealth = w.setHealthErr
-			m.onHealth(m.healthErr)
-		}
+		m.worker = w
+		w.setHealthErr(m.healthErr)
 	})
-	path, data := layout.registration(w.id, status)
-	znode := &ephemeral{session: s, path: path}
+	znode := &ephemeral{session: s, path: m.cfg.instancePath(w.id)}
 	err := w.adopt()
 	if err == nil {
-		err = znode.ensure(m.delays.Attach(active), data)
+		err = znode.ensure(m.delays.Attach(active), m.registration(status))
 	}
 	fail := func(err error) {
 		if active.Err() == nil {
@@ -217,19 +182,19 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	}
 	if err == nil {
 		var loops sync.WaitGroup
-		if r, ok := layout.(*Records); ok && !m.hasRegistered {
-			loops.Go(func() { r.warnIfDrained(active, s.Tier(), m.cfg.Logger) })
+		if !m.hasRegistered {
+			loops.Go(func() { m.warnIfDrained(active, s.Tier()) })
 		}
 		m.hasRegistered = true
-		loops.Go(func() { fail(layout.follow(active, w)) })
-		loops.Go(func() { fail(m.maintain(m.delays.Attach(active), znode, w.id, status)) })
+		loops.Go(func() { fail(w.follow(active)) })
+		loops.Go(func() { fail(m.maintain(m.delays.Attach(active), znode, status)) })
 		loops.Wait()
 	} else {
 		fail(err)
 	}
-	m.update(func() { m.published, m.onHealth, m.seated = unpublished, nil, nil })
+	m.update(func() { m.published, m.worker, m.seated = unpublished, nil, nil })
 	if ctx.Err() != nil {
-		layout.depart(s, w.id)
+		m.depart(s, w.id)
 	}
 	// Deregister before waiting for the callbacks, so that reassignment can start. The new
 	// primaries wait for this member's locks.
@@ -248,12 +213,12 @@ func (m *Member) report() (r report, expiry time.Time) {
 
 // maintain keeps the member's registration up to date, starting from the status with which it was
 // created. It fails with tiers.ErrNoNode if the znode is deleted.
-func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, status report) error {
-	t, layout := steps.Consistent(znode.session.Tier()), m.cfg.Layout
+func (m *Member) maintain(ctx context.Context, znode *ephemeral, status report) error {
+	t := steps.Consistent(znode.session.Tier())
 	defer t.Unwatch(m.wake, "", tiers.ScopeAny)
 	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
 	defer expiry.Stop()
-	_, written := layout.registration(id, status)
+	written := m.registration(status)
 	loop := notify.Loop{Wake: m.wake, Retryable: retry.InSession}
 	return loop.Run(ctx, func() (bool, error) {
 		_, err := t.Read(ctx, tiers.Query{Path: znode.path, Want: tiers.WantStat,
@@ -270,8 +235,7 @@ func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, stat
 		if !next.IsZero() {
 			expiry.Reset(time.Until(next))
 		}
-		_, data := layout.registration(id, status)
-		if layout.rewritable() && !bytes.Equal(data, written) {
+		if data := m.registration(status); !bytes.Equal(data, written) {
 			written = nil // a failed write may have been applied
 			if err := znode.submit(ctx, setOp(znode.path, data)); err != nil {
 				return false, err
@@ -294,21 +258,20 @@ func (m *Member) respondToProbe(probe string) {
 func (m *Member) setHealthErr(cause error) {
 	if cause != nil {
 		m.cfg.Logger.Warn("shard member is unhealthy and serves no shards", "cause", cause)
-		cause = &UnhealthyError{cause}
+		cause = fmt.Errorf("the health check failed: %w", cause)
 	} else {
 		m.cfg.Logger.Info("shard member is healthy")
 	}
 	m.update(func() {
 		m.healthErr, m.checked = cause, true
-		if m.onHealth != nil {
-			m.onHealth(cause)
+		if m.worker != nil {
+			m.worker.setHealthErr(cause)
 		}
 	})
 	m.wake.Set()
 }
 
-// SetWeight changes the weight, which only the [Records] layout supports. It returns once the
-// cluster has the latest weight.
+// SetWeight changes the weight. It returns once the cluster has the latest weight.
 func (m *Member) SetWeight(ctx context.Context, weight int) error {
 	if weight < 0 || weight > MaxWeight {
 		return fmt.Errorf("%w: weight %d: want 0 to %d", tiers.ErrBadArguments, weight, MaxWeight)

@@ -50,7 +50,7 @@ func (m *Member) ReadPeers(ctx context.Context, shard int) (Peers, error) {
 	err := retry.Do(ctx, func(err error) bool {
 		return retry.Recoverable(err) || errors.Is(err, errClaimDeleted)
 	}, func() error {
-		s, err := m.cfg.Session(ctx)
+		s, err := m.cfg.Node.Session(ctx)
 		if err == nil {
 			table, err = readShard(ctx, steps.Consistent(s.Tier()), m.cfg.Path, shard)
 		}

@@ -49,7 +49,7 @@ func (m *Member) startReplica(ctx context.Context, shard int) *replica {
 		defer close(r.done)
 		r.err = m.cfg.Replica(r.ctx, shard, ready, r.stop)
 		if r.err != nil {
-			r.stop(m.cfg.Lost(r.err))
+			r.stop(Lost(r.err))
 		}
 	}()
 	return r
@@ -93,7 +93,7 @@ type marker struct {
 
 func newMarker(s *session.Session, cfg *Config, shard int, id string) *marker {
 	dir := LockPath(cfg.Path, shard) + "/"
-	return &marker{data: cfg.Endpoint.Encode(id),
+	return &marker{data: cfg.Self.Encode(id),
 		loading: ephemeral{session: s, path: dir + loadingPrefix + id},
 		loaded:  ephemeral{session: s, path: dir + loadedPrefix + id}}
 }

@@ -21,6 +21,10 @@ const HashName = "fnv1a64-xor32"
 // ErrMismatch indicates that a member's specification differs from the stored one.
 var ErrMismatch = ctxerr.NewResult("shard configuration does not match the cluster's")
 
+// errOtherLayout refuses the path of a group that lock.Shards has stored. Its workers would contend
+// for the same locks, under another coordinator.
+var errOtherLayout = fmt.Errorf("%w: the path holds other data, or a group of the removed lock.Shards: stop all workers of that group, and use shard.Join at a new path", ErrMismatch)
+
 // Spec is the stored specification of a group, on which all members and routers must agree.
 type Spec struct {
 	Shards      int    `json:"shards"`
@@ -42,8 +46,7 @@ func (s Spec) String() string {
 func DecodeSpec(data []byte) (Spec, error) {
 	var s Spec
 	if json.Unmarshal(data, &s) != nil {
-		return Spec{}, fmt.Errorf("%w: the path is used by lock.Shards or holds other data",
-			ErrMismatch)
+		return Spec{}, errOtherLayout
 	}
 	if !s.Valid() {
 		return Spec{}, fmt.Errorf("%w: this release does not support %v", ErrMismatch, s)

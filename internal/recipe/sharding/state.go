@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// State is the parsed subtree of a group in the [Records] layout.
+// State is the parsed subtree of a [Group].
 type State struct {
 	*Table
 	Instances map[string]Record

@@ -55,7 +55,7 @@ func (t *Task) Start() (missed <-chan struct{}) {
 	defer m.mu.Unlock()
 	if t.timer == nil {
 		c := make(chan struct{})
-		t.missed, t.timer = c, time.AfterFunc(m.cfg.Prepare, func() { t.expire(c) })
+		t.missed, t.timer = c, time.AfterFunc(m.cfg.Self.Prepare, func() { t.expire(c) })
 	}
 	return t.missed
 }
@@ -75,7 +75,7 @@ func (t *Task) expire(c chan struct{}) {
 		return true
 	}) {
 		t.member.cfg.Logger.Warn("shard was not ready in time", "shard", t.Shard, "role", t.key.role,
-			"timeout", t.member.cfg.Prepare)
+			"timeout", t.member.cfg.Self.Prepare)
 	}
 }
 
@@ -84,7 +84,7 @@ func (t *Task) Ready() {
 	t.change(func(f *failures) bool {
 		if t.readyAt.IsZero() {
 			now := time.Now()
-			t.readyAt, t.sustain = now, time.AfterFunc(t.member.cfg.Prepare, func() { t.confirm(now) })
+			t.readyAt, t.sustain = now, time.AfterFunc(t.member.cfg.Self.Prepare, func() { t.confirm(now) })
 		}
 		if f.unstable(t.key) {
 			return false
@@ -111,7 +111,7 @@ func (t *Task) finish(err error) {
 	t.change(func(f *failures) bool {
 		relapsed := err != nil && !t.readyAt.IsZero()
 		if relapsed {
-			t.brief = time.Since(t.readyAt) < t.member.cfg.Prepare
+			t.brief = time.Since(t.readyAt) < t.member.cfg.Self.Prepare
 			f.entry(t.key).unstable = true
 			if t.overdue {
 				f.miss(t.key)
@@ -146,7 +146,7 @@ func (t *Task) end() {
 		}
 		t.stopTimer()
 		t.stopSustain()
-		return f.release(t.key, now, t.member.cfg.Prepare) || missed
+		return f.release(t.key, now, t.member.cfg.Self.Prepare) || missed
 	})
 }
 

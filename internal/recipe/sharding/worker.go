@@ -4,12 +4,14 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Role is what a member does for a shard. The zero value means nothing.
@@ -74,6 +76,55 @@ func (w *worker) adopt() error {
 	})
 }
 
+// follow applies the instance's assignments. It fails with tiers.ErrNoNode if the group or the
+// registration has been deleted.
+func (w *worker) follow(ctx context.Context) error {
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	t, g := steps.Consistent(w.session.Tier()), &w.member.cfg.Group
+	helpers.Go(func() {
+		stop(watchData(ctx, t, TablePath(g.Path), func(data []byte) error {
+			if stored, err := DecodeSpec(data); err != nil || stored != g.Spec {
+				return tiers.ErrNoNode // the group has been replaced
+			}
+			return nil
+		}))
+	})
+	dir := g.assignmentsPath() + "/" + w.id
+	stop(Follow(ctx, t, dir, func(u Update) (bool, error) {
+		roles, removes := make(map[int]Role), u.Reset
+		var seat Seat
+		for i := range u.Changes {
+			c := &u.Changes[i]
+			n, isShard := parseShard(strings.TrimPrefix(c.Path, dir+"/"))
+			if c.Path == dir {
+				seat, _ = decodeSeat(c.Data)
+			} else if isShard && n < g.Spec.Shards {
+				roles[n], removes = decodeAssignment(c).Role, removes || c.Deleted
+			}
+		}
+		if removes {
+			// The coordinator also deletes the assignments of an expired session, perhaps before
+			// this process notices the expiry. That must not unload any shard.
+			if err := retry.Do(ctx, retry.Transient, func() error {
+				_, err := t.Read(ctx, tiers.Query{Path: g.instancePath(w.id)})
+				return err
+			}); err != nil {
+				return true, err
+			}
+		}
+		w.update(roles, u.Reset)
+		if seat.Process != "" {
+			w.takeSeat()
+			w.member.respondToProbe(seat.Probe)
+		}
+		return false, nil
+	}))
+	return context.Cause(ctx)
+}
+
 // update changes the roles for the given shards. If complete is set, it removes all other assigned
 // roles.
 func (w *worker) update(roles map[int]Role, complete bool) {
@@ -111,7 +162,7 @@ func (w *worker) takeSeat() {
 // setHealthErr stops all primaries because of the given cause, or lets them start if it is nil.
 func (w *worker) setHealthErr(cause error) {
 	if cause != nil {
-		cause = w.member.cfg.Lost(cause)
+		cause = Lost(cause)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -130,7 +181,7 @@ func (w *worker) setRole(shard int, role Role) {
 	case d == nil && role == "", d != nil && d.role == role:
 		return
 	case d != nil:
-		d.cancel(w.member.cfg.Moved)
+		d.cancel(ErrMoved)
 	default:
 		w.running.Go(func() { w.run(shard, nil, newMarker(w.session, &w.member.cfg, shard, w.id)) })
 	}
@@ -188,7 +239,7 @@ func (w *worker) run(shard int, r *replica, mark *marker) {
 		// Withdraw the copy before its callback returns, which may take long.
 		mark.remove()
 		if r != nil && (w.active.Err() == nil || w.member.cfg.Replica == nil) {
-			w.member.stopReplica(shard, r, w.member.cfg.Moved)
+			w.member.stopReplica(shard, r, ErrMoved)
 			if r.err != nil {
 				load.finish(r.err)
 			}
@@ -234,7 +285,7 @@ func (w *worker) load(task *Task, mark *marker) *replica {
 func (w *worker) hasCapacity() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if limit := w.member.cfg.MaxCopies; limit == 0 || len(w.duties) <= limit {
+	if limit := w.member.cfg.Self.MaxCopies; limit == 0 || len(w.duties) <= limit {
 		return true
 	}
 	for _, d := range w.duties {

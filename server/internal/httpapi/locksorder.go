@@ -12,8 +12,7 @@ import (
 // locks for a place in a truncated list.
 const maxShardWaits = 10
 
-// shardGroupOf returns the group of a shard's lock. Package shard and lock.Shards both keep it at
-// GROUP/shards/NUMBER.
+// shardGroupOf returns the group of a shard's lock, which is at GROUP/shards/NUMBER.
 func shardGroupOf(path string) (group string, ok bool) {
 	dir := strings.TrimRight(path, "0123456789")
 	if dir == path {

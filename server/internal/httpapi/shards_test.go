@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -351,4 +352,34 @@ func TestShardIsUnderreplicatedOnlyWithoutOrdinaryMove(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStoredGroupOfLockShardsIsIgnored(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		node := seeded.NewCluster(t, 1).Node(0)
+		s, stop := startShards(t, node, t.TempDir())
+		defer stop()
+		for _, path := range []string{"/old/count", "/old/members", "/old/leader", "/old/shards/0"} {
+			if _, err := data.Put(t.Context(), node, path, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		in, err := shard.Join(t.Context(), node, "/new", shard.Config{Spec: shard.Spec{Shards: 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer in.Close()
+		time.Sleep(2 * minScanPause)
+
+		expectUnavailable(t, s, map[string]int{"/new": 0})
+		if got, want := listGroups(t, s).Groups, []string{"/new"}; !slices.Equal(got, want) {
+			t.Errorf("groups = %q, want %q", got, want)
+		}
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/shards?path=/old", nil))
+		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "at a new path") {
+			t.Errorf("GET /v1/shards?path=/old = %d %s, want 400 with the remedy", w.Code, w.Body)
+		}
+	})
 }

@@ -60,7 +60,6 @@ var guards = []guard{
 				return nil
 			})
 	}},
-	{"a shard's owner", holdShard},
 	{"a shard's primary", holdPrimary},
 }
 
@@ -79,17 +78,7 @@ func withLock(ctx context.Context, held releasable, err error, work func(grant))
 	return held.Release(ctx)
 }
 
-// holdShard joins a group with one shard, and leaves it after it has owned that shard.
-func holdShard(ctx context.Context, p Process, path string, work func(grant)) error {
-	ctx, leave := context.WithCancel(ctx)
-	defer leave()
-	return lock.NewShards(p, path, 1).Join(ctx, 1, func(ctx context.Context, _ int, token int64) {
-		work(grant{ctx: ctx, token: token})
-		leave()
-	})
-}
-
-// holdPrimary is like holdShard, for package shard.
+// holdPrimary joins a group with one shard, and leaves it after it has been that shard's primary.
 func holdPrimary(ctx context.Context, p Process, path string, work func(grant)) error {
 	served, leave := context.WithCancel(ctx)
 	defer leave()

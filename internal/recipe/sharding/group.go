@@ -6,21 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ElectionName is the name of the coordinator's mutex in the [Records] layout.
-const ElectionName = "shard-coordinator"
-
-// Records is the layout of package shard. Each role has its own znode, so that the cost of a change
-// is proportional to the shards that move.
+// Group locates the znodes of a shard group. Each role has its own znode, so that the cost of a
+// change is proportional to the shards that move.
 //
 //	shards                 the Spec
 //	shards/N               the lock of shard N, with a Served; a contender has an Endpoint
@@ -33,12 +27,9 @@ const ElectionName = "shard-coordinator"
 //	shard-coordinator      the election of the coordinator
 //
 // An ID identifies one registration, which lasts at most as long as its session.
-type Records struct {
+type Group struct {
 	Path string
 	Spec Spec
-	Self Record
-
-	verified bool // the group has had this Spec; used only by verify
 }
 
 // Endpoint identifies an instance to routers.
@@ -133,112 +124,65 @@ func decodeAssignment(c *tiers.Change) Assignment {
 	return a
 }
 
-func (r *Records) electionPath() string    { return r.Path + "/" + ElectionName }
-func (r *Records) assignmentsPath() string { return r.Path + "/assignments" }
+func (g *Group) electionPath() string    { return g.Path + "/shard-coordinator" }
+func (g *Group) assignmentsPath() string { return g.Path + "/assignments" }
 
-func (r *Records) instancePath(id string) string { return r.Path + "/instances/" + id }
-func (r *Records) rewritable() bool              { return true }
+func (g *Group) instancePath(id string) string { return g.Path + "/instances/" + id }
 
-func (r *Records) registration(id string, status report) (path string, data []byte) {
-	self := r.Self
+// registration returns the data of the ephemeral znode that represents the member.
+func (m *Member) registration(status report) []byte {
+	self := m.cfg.Self
 	self.report = status
-	return r.instancePath(id), encode(self)
+	return encode(self)
 }
 
-// depart marks the seat of an instance that has no grace period, so that a coordinator that is
-// recovering from an outage does not wait for it. A failure only delays the reassignment.
-func (r *Records) depart(s *session.Session, id string) {
-	if r.Self.Stateful && r.Self.Grace == 0 {
-		seat := Seat{Record: Record{Endpoint: r.Self.Endpoint}, Closed: true}
+// depart is called before a member that leaves the group deletes its registration. It marks the
+// seat of an instance that has no grace period, so that a coordinator that is recovering from an
+// outage does not wait for it. A failure only delays the reassignment.
+func (m *Member) depart(s *session.Session, id string) {
+	if self := &m.cfg.Self; self.Stateful && self.Grace == 0 {
+		seat := Seat{Record: Record{Endpoint: self.Endpoint}, Closed: true}
 		_, _ = tiers.Do(s.Context(), s.Tier(), tiers.Txn{Session: s.ID(),
-			Ops: []tiers.Op{setOp(r.assignmentsPath()+"/"+id, encode(seat))}})
+			Ops: []tiers.Op{setOp(m.cfg.assignmentsPath()+"/"+id, encode(seat))}})
 	}
 }
 
-// verify checks this member's Spec (shard count, secondaries and hash) against the stored one, and
-// stores it if the group is new. The stored Spec never changes, because it determines where the
+// verifySpec checks this member's Spec (shard count, secondaries and hash) against the stored one,
+// and stores it if the group is new. The stored Spec never changes, because it determines where the
 // application keeps its data.
-func (r *Records) verify(ctx context.Context, s *session.Session) (release func(), err error) {
-	t := steps.Consistent(s.Tier())
-	query := tiers.Query{Path: TablePath(r.Path), Want: tiers.WantData}
+func (m *Member) verifySpec(ctx context.Context, s *session.Session) error {
+	t, spec := steps.Consistent(s.Tier()), m.cfg.Spec
+	query := tiers.Query{Path: TablePath(m.cfg.Path), Want: tiers.WantData}
 	view, err := t.Read(ctx, query)
 	if errors.Is(err, tiers.ErrNoNode) {
-		_, err = t.Read(ctx, tiers.Query{Path: (&Lists{Path: r.Path}).membersPath()})
+		// A group of lock.Shards has no table while it has no locks, but it keeps this znode.
+		_, err = t.Read(ctx, tiers.Query{Path: m.cfg.Path + "/members"})
 		if err == nil {
-			return nil, fmt.Errorf("%w: the path is used by lock.Shards", ErrMismatch)
+			return errOtherLayout
 		} else if errors.Is(err, tiers.ErrNoNode) {
-			err = steps.EnsureShared(ctx, t, query.Path, encode(r.Spec))
+			err = steps.EnsureShared(ctx, t, query.Path, encode(spec))
 		}
 		if err == nil {
 			view, err = t.Read(ctx, query)
 		}
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if r.verified && len(view.Data) == 0 {
+	if m.verified && len(view.Data) == 0 {
 		// The group was deleted, and an instance has recreated the znode as the parent of a lock.
-		restore := setOp(query.Path, encode(r.Spec))
+		restore := setOp(query.Path, encode(spec))
 		restore.Version = view.Stat.Version
 		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{restore}})
 		if err != nil && !errors.Is(err, tiers.ErrBadVersion) {
-			return nil, err
+			return err
 		}
-		return r.verify(ctx, s)
+		return m.verifySpec(ctx, s)
 	}
 	stored, err := DecodeSpec(view.Data)
-	if err == nil && stored != r.Spec {
-		err = fmt.Errorf("%w: this instance has %v, but the group has %v: correct the configuration, or use another path", ErrMismatch, r.Spec, stored)
+	if err == nil && stored != spec {
+		err = fmt.Errorf("%w: this instance has %v, but the group has %v: correct the configuration, or use another path", ErrMismatch, spec, stored)
 	}
-	r.verified = err == nil
-	return func() {}, err
-}
-
-// follow applies the instance's assignments. It fails with tiers.ErrNoNode if the group or the
-// registration has been deleted.
-func (r *Records) follow(ctx context.Context, w *worker) error {
-	var helpers sync.WaitGroup
-	defer helpers.Wait()
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	t := steps.Consistent(w.session.Tier())
-	helpers.Go(func() {
-		stop(watchData(ctx, t, TablePath(r.Path), func(data []byte) error {
-			if stored, err := DecodeSpec(data); err != nil || stored != r.Spec {
-				return tiers.ErrNoNode // the group has been replaced
-			}
-			return nil
-		}))
-	})
-	dir := r.assignmentsPath() + "/" + w.id
-	stop(Follow(ctx, t, dir, func(u Update) (bool, error) {
-		roles, removes := make(map[int]Role), u.Reset
-		var seat Seat
-		for i := range u.Changes {
-			c := &u.Changes[i]
-			n, isShard := parseShard(strings.TrimPrefix(c.Path, dir+"/"))
-			if c.Path == dir {
-				seat, _ = decodeSeat(c.Data)
-			} else if isShard && n < r.Spec.Shards {
-				roles[n], removes = decodeAssignment(c).Role, removes || c.Deleted
-			}
-		}
-		if removes {
-			// The coordinator also deletes the assignments of an expired session, perhaps before
-			// this process notices the expiry. That must not unload any shard.
-			if err := retry.Do(ctx, retry.Transient, func() error {
-				_, err := t.Read(ctx, tiers.Query{Path: r.instancePath(w.id)})
-				return err
-			}); err != nil {
-				return true, err
-			}
-		}
-		w.update(roles, u.Reset)
-		if seat.Process != "" {
-			w.takeSeat()
-			w.member.respondToProbe(seat.Probe)
-		}
-		return false, nil
-	}))
-	return context.Cause(ctx)
+	m.verified = err == nil
+	return err
 }
