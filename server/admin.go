@@ -146,7 +146,7 @@ func (s *Server) adminConfig() admin.Config {
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
-		Connections: adminConnections(),
+		Connections: adminConnections(), UploadBytes: s.admin.waiting.uploadBytes,
 		Public: func(next http.Handler) http.Handler {
 			return api.limits.Throttle(s.admin.limitWaiting(next))
 		},

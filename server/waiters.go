@@ -22,6 +22,8 @@ const (
 	waiterBytes = 64 << 10
 	// Waiting requests may use 1/waiterMemoryShare of the memory limit.
 	waiterMemoryShare = 8
+	// maxUploadBytes is the budget for request bodies under a high memory limit, or none.
+	maxUploadBytes = 256 << 20
 )
 
 // waiters limits the HTTP requests that wait: long polls, event streams and lock requests.
@@ -73,6 +75,14 @@ func (w *waiters) fitMemory(limit int64) {
 	if limit > 0 {
 		w.maxBytes = min(w.maxBytes, limit/waiterMemoryShare)
 	}
+}
+
+// uploadBytes returns the budget for request bodies. A body takes about twice its size until it is
+// stored, so uploads get the same share of the memory limit as waiters.
+func (w *waiters) uploadBytes() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return min(w.maxBytes/2, maxUploadBytes)
 }
 
 // acquire takes a place for r, or fails immediately.

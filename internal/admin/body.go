@@ -4,38 +4,179 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
+	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
-// maxPause is the longest that a client may pause while sending a request body.
-const maxPause = 30 * time.Second
+const (
+	// maxPause is the longest that a client may pause while sending a request body. The whole body
+	// may take any time.
+	maxPause = 30 * time.Second
+	// maxDrain is how long net/http may wait for the rest of a body that the handler has not read.
+	maxDrain = 250 * time.Millisecond
 
-// withBodyTimeout applies a deadline to each read of a request body. Large bodies such as backups
-// may take any total time, but a client that stalls loses its connection.
-func withBodyTimeout(next http.Handler) http.Handler {
+	// smallBody is the size up to which a body never waits for memory. It covers registrations and
+	// the values of locks.
+	smallBody = 64 << 10
+	// An upload waits for memory for up to maxMemoryWait in total, and checks every memoryPoll.
+	maxMemoryWait, memoryPoll = 5 * time.Second, 10 * time.Millisecond
+	// slowUpload is the time to arrive, apart from waits for memory, after which an upload is slow.
+	slowUpload = time.Second
+)
+
+var errUploadsFull = httpjson.Errorf(http.StatusServiceUnavailable,
+	"this server is receiving too many uploads, so the request had no effect: retry, or use another member")
+
+// uploads bounds the memory and the connections that request bodies occupy. When either runs short,
+// the slowest upload gets errUploadsFull.
+//
+// Memory is charged as a body arrives, so that a declared length reserves nothing, and is returned
+// when the handler ends. Partial bodies could fill the budget and wait for each other, so one
+// upload at a time may exceed it. That also admits a value that is larger than the budget. The
+// others wait, and end any slow upload that holds memory.
+//
+// A body occupies its connection while the handler is blocked in Read. Beyond maxReading such
+// bodies, the one that has been blocked longest is ended. Refusing the newcomer instead would let
+// stalled clients lock out all others.
+type uploads struct {
+	maxBytes   func() int64 // nil means no limit
+	maxReading int          // 0 means no limit
+
+	mu        sync.Mutex // guards the fields below
+	bytes     int64      // the sum of body.size
+	overdrawn *body      // the upload that may exceed maxBytes, or nil
+	reading   []*body    // the bodies in Read, the longest blocked first
+}
+
+// body is a request body that uploads limits.
+type body struct {
+	io.ReadCloser
+	uploads  *uploads
+	request  *http.Request
+	control  *http.ResponseController
+	buffered bool // the handler keeps the body in memory
+
+	// uploads.mu guards the fields below.
+	began    time.Time     // the first Read
+	waited   time.Duration // for memory
+	size     int64         // the bytes in memory
+	complete bool
+	ended    bool // Read returns errUploadsFull
+}
+
+// limit is middleware that applies the limits to request bodies, once a handler reads them.
+func (u *uploads) limit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != nil && r.Body != http.NoBody {
-			b := &body{r.Body, http.NewResponseController(w)}
+			b := &body{
+				ReadCloser: r.Body, uploads: u, request: r, control: http.NewResponseController(w),
+				buffered: !strings.HasPrefix(r.URL.Path, "/v1/restore"), // a backup goes to a file
+			}
 			// Set a deadline now, because net/http drains any unread body before it responds.
 			b.setDeadline(time.Now().Add(maxPause))
 			r.Body = b
+			defer b.finish()
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-type body struct {
-	io.ReadCloser
-	control *http.ResponseController
-}
+func (b *body) Read(p []byte) (n int, err error) {
+	u := b.uploads
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if b.began.IsZero() {
+		b.began = time.Now()
+	}
+	if u.maxReading > 0 && len(u.reading) >= u.maxReading {
+		u.reading[0].end()
+	}
+	u.reading = append(u.reading, b)
+	defer b.unlist()
 
-func (b *body) Read(p []byte) (int, error) {
-	b.setDeadline(time.Now().Add(maxPause))
-	n, err := b.ReadCloser.Read(p)
-	if errors.Is(err, io.EOF) { // the deadline applies only to the body
-		b.setDeadline(time.Time{})
+	b.awaitMemory()
+	if !b.ended {
+		b.setDeadline(time.Now().Add(maxPause))
+		u.unlocked(func() { n, err = b.ReadCloser.Read(p) })
+	}
+	if b.ended {
+		return 0, errUploadsFull
+	}
+
+	if b.buffered {
+		b.size += int64(n)
+		u.bytes += int64(n)
+	}
+	if errors.Is(err, io.EOF) {
+		b.complete = true
+		b.setDeadline(time.Time{}) // the deadline applies only to the body
 	}
 	return n, err
+}
+
+// unlocked calls f without u.mu, which the caller must hold.
+func (u *uploads) unlocked(f func()) {
+	u.mu.Unlock()
+	defer u.mu.Lock()
+	f()
+}
+
+// awaitMemory returns when b may grow, or has been ended. The caller must hold uploads.mu, which
+// awaitMemory releases while it sleeps.
+func (b *body) awaitMemory() {
+	u := b.uploads
+	for !b.ended && b.size > smallBody && u.maxBytes != nil && u.bytes >= u.maxBytes() {
+		if u.overdrawn == nil || u.overdrawn == b {
+			u.overdrawn = b
+			return
+		}
+		if i := slices.IndexFunc(u.reading, (*body).isSlow); i >= 0 {
+			u.reading[i].end()
+		}
+
+		start := time.Now()
+		u.unlocked(func() { time.Sleep(memoryPoll) })
+		b.waited += time.Since(start)
+		if b.request.Context().Err() != nil || b.waited >= maxMemoryWait {
+			b.end()
+		}
+	}
+}
+
+// isSlow reports whether b holds memory for a slow client. The caller must hold uploads.mu.
+func (b *body) isSlow() bool {
+	return b.size > smallBody && time.Since(b.began)-b.waited > slowUpload
+}
+
+// end makes the current and all further reads fail. The caller must hold uploads.mu.
+func (b *body) end() {
+	b.ended = true
+	b.setDeadline(time.Now())
+	b.unlist()
+}
+
+// unlist removes b from uploads.reading. The caller must hold uploads.mu.
+func (b *body) unlist() {
+	b.uploads.reading = slices.DeleteFunc(b.uploads.reading, func(x *body) bool { return x == b })
+}
+
+// finish returns the memory of b after its handler has ended.
+func (b *body) finish() {
+	b.request.Body = b.ReadCloser
+	u := b.uploads
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.bytes -= b.size
+	if u.overdrawn == b {
+		u.overdrawn = nil
+	}
+	if !b.complete && !b.ended {
+		b.setDeadline(time.Now().Add(maxDrain))
+	}
 }
 
 // setDeadline sets the deadline for the next read, if the connection supports deadlines.

@@ -41,6 +41,8 @@ type Config struct {
 	// means no limit. Long polls, event streams and waiting lock requests are not counted, so limit
 	// those in Public.
 	Connections int
+	// UploadBytes returns the memory budget for request bodies; see uploads. If nil, there is none.
+	UploadBytes func() int64
 	// Traffic returns the counters of the ZooKeeper listener. If nil, the counters are zero.
 	Traffic func() Traffic
 	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
@@ -164,7 +166,8 @@ func Handler(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return h.reserveConnections(withBodyTimeout(h.mux(registry))), nil
+	bodies := &uploads{maxBytes: cfg.UploadBytes, maxReading: cfg.Connections * 3 / 8}
+	return h.reserveConnections(bodies.limit(h.mux(registry))), nil
 }
 
 const (

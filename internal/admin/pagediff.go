@@ -23,8 +23,8 @@ const (
 func previewEdit(w http.ResponseWriter, r *http.Request) {
 	var body strings.Builder
 	if _, err := io.Copy(&body, http.MaxBytesReader(w, r.Body, maxPreviewBytes)); err != nil {
-		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("read the texts to compare, of up to %d bytes: %v", maxPreviewBytes, err))
+		httpjson.Error(w,
+			httpjson.BadRequest("read the texts to compare, of up to %d bytes: %w", maxPreviewBytes, err))
 		return
 	}
 	texts := body.String()

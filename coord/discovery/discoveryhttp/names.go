@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -29,7 +30,7 @@ func (h *Handler) names(ctx context.Context, below string) ([]string, error) {
 	}
 	prefix, inside := strings.CutPrefix(root, h.dir+"/")
 	if !inside || !tiers.ValidPath(root) || len(prefix) > maxName {
-		return nil, bad("below=%.300q: want a path like %s/team, of which at most %d bytes follow %s/",
+		return nil, httpjson.BadRequest("below=%.300q: want a path like %s/team, of which at most %d bytes follow %s/",
 			below, h.dir, maxName, h.dir)
 	}
 

@@ -39,7 +39,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
 	if len(names) > 0 && q.Get("below") != "" {
-		fail(w, bad("service and below both select services: omit one of them"))
+		fail(w, httpjson.BadRequest("service and below both select services: omit one of them"))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)

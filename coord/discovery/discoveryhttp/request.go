@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/confparse"
 )
 
@@ -108,7 +109,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 		return nil, refuse(http.StatusRequestEntityTooLarge,
 			fmt.Sprintf("the request body exceeds %d bytes: a registration should contain only an address and brief metadata", maxBody))
 	case err != nil:
-		return nil, bad("read the request body: %v", err)
+		return nil, httpjson.BadRequest("read the request body: %w", err)
 	}
 	q := new(request)
 	if len(bytes.TrimSpace(text)) > 0 {
@@ -121,13 +122,9 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 		}
 	}
 	if err != nil {
-		return nil, bad("%s: %s", explain(err), example)
+		return nil, httpjson.BadRequest("%s: %s", explain(err), example)
 	}
 	return q, nil
-}
-
-func bad(format string, args ...any) error {
-	return refuse(http.StatusBadRequest, fmt.Sprintf(format, args...))
 }
 
 // explain describes a JSON decoding error in terms of JSON types rather than Go types.
@@ -164,7 +161,7 @@ func article(kind string) string {
 func (q *request) complete(id string) error {
 	q.Ready, q.Since, q.By = nil, nil, nil
 	if q.ID != "" && q.ID != id {
-		return bad("the instance ID is %s in the URL, but %s in the body", id, q.ID)
+		return httpjson.BadRequest("the instance ID is %s in the URL, but %s in the body", id, q.ID)
 	}
 	q.ID = id
 	if q.Address == "" {
@@ -173,34 +170,34 @@ func (q *request) complete(id string) error {
 	// Do not replace a wildcard host with the request's source address, which may be a proxy or a
 	// NAT gateway.
 	if err := discovery.CheckAddr(q.Address); err != nil {
-		return bad("%v: %s", err, example)
+		return httpjson.BadRequest("%v: %s", err, example)
 	}
 	for name, port := range q.Ports {
 		if port < 1 || port > math.MaxUint16 {
-			return bad("port %q is %d: want 1 to 65535", name, port)
+			return httpjson.BadRequest("port %q is %d: want 1 to 65535", name, port)
 		}
 	}
 	if w := q.Weight; w != nil && !(*w >= minWeight && *w <= maxWeight) {
-		return bad(`invalid weight %v: want %v to %v; to stop traffic, set "state": "draining"`,
+		return httpjson.BadRequest(`invalid weight %v: want %v to %v; to stop traffic, set "state": "draining"`,
 			*w, minWeight, maxWeight)
 	}
 	if w, ok := q.Metadata.weight(); ok && q.Weight == nil && !(w > 0) {
-		return bad(`invalid weight %q in "metadata": want a number from %v to %v; to stop traffic, set "state": "draining"`,
+		return httpjson.BadRequest(`invalid weight %q in "metadata": want a number from %v to %v; to stop traffic, set "state": "draining"`,
 			q.Metadata[metaWeight], minWeight, maxWeight)
 	}
 	if q.Load < 0 {
-		return bad("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
+		return httpjson.BadRequest("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
 	}
 	if err := q.state.UnmarshalText([]byte(q.State)); err != nil || q.State != "" &&
 		q.state.String() != q.State || q.state == discovery.Unreachable {
-		return bad("invalid state %q: want passing, warning, starting, draining or critical",
+		return httpjson.BadRequest("invalid state %q: want passing, warning, starting, draining or critical",
 			q.State)
 	}
 	q.ttl = defaultTTL
 	if q.TTL != "" {
 		var err error
 		if q.ttl, err = confparse.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
-			return bad("invalid ttl %q: want a duration from 1s to 24h, like 30s", q.TTL)
+			return httpjson.BadRequest("invalid ttl %q: want a duration from 1s to 24h, like 30s", q.TTL)
 		}
 	}
 	return nil

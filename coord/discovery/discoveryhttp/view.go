@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/internal/selection"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // view is the part of a service that a request selects. All views of a service filter the sets of
@@ -22,7 +23,7 @@ func parseView(r *http.Request, service string) (view, error) {
 	for _, pair := range r.URL.Query()["meta"] {
 		key, value, _ := strings.Cut(pair, "=")
 		if err := v.selection.Add(key, value); err != nil {
-			return view{}, bad("invalid parameter meta=KEY=VALUE: %v", err)
+			return view{}, httpjson.BadRequest("invalid parameter meta=KEY=VALUE: %v", err)
 		}
 	}
 	return v, nil

@@ -2,6 +2,7 @@ package httpjson
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -54,6 +55,21 @@ func Status(err error, extra ...Mapping) int {
 
 // WithStatus wraps a non-nil error so that [Status] returns status. The message is unchanged.
 func WithStatus(status int, err error) error { return &statusError{status, err} }
+
+// Errorf formats an error that has the given status, unless it wraps one that already has its own
+// from Errorf or [WithStatus].
+func Errorf(status int, format string, args ...any) error {
+	err := fmt.Errorf(format, args...)
+	if _, explicit := errors.AsType[*statusError](err); explicit {
+		return err
+	}
+	return WithStatus(status, err)
+}
+
+// BadRequest is [Errorf] with status 400.
+func BadRequest(format string, args ...any) error {
+	return Errorf(http.StatusBadRequest, format, args...)
+}
 
 type statusError struct {
 	status int

@@ -108,7 +108,7 @@ func (h *Holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) || path == "/" {
-		return badRequest("path=%.256q: %s", path, pathcheck.Advice(path, "/locks/job"))
+		return httpjson.BadRequest("path=%.256q: %s", path, pathcheck.Advice(path, "/locks/job"))
 	}
 	if err := checkMetadataAccess(r); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf("%w: the value of a lock's holder is limited to %d bytes",
 			tiers.ErrTooLarge, maxLockValue)
 	} else if err != nil {
-		return badRequest("read the request body: %w", err)
+		return httpjson.BadRequest("read the request body: %w", err)
 	}
 
 	b, err := h.enter()
@@ -152,10 +152,6 @@ func startErr(node tiers.Provider) error {
 		return nil
 	}
 	return e.Startup.StartErr(tiers.Contract{ReplicatedZxids: true}, false)
-}
-
-func badRequest(format string, args ...any) error {
-	return httpjson.WithStatus(http.StatusBadRequest, fmt.Errorf(format, args...))
 }
 
 // describeClient returns the description under which lists of sessions show the client of r.

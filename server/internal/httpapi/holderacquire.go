@@ -24,7 +24,7 @@ func parseLockWait(r *http.Request) (time.Duration, error) {
 	text := r.URL.Query().Get("wait")
 	wait, err := confparse.ParseDuration(cmp.Or(text, "30s"))
 	if err != nil || wait < 0 || wait > maxLockWait {
-		return 0, badRequest("wait=%.64q: want a duration with its unit, from 0s to 10m", text)
+		return 0, httpjson.BadRequest("wait=%.64q: want a duration with its unit, from 0s to 10m", text)
 	}
 	return wait, nil
 }
@@ -36,7 +36,7 @@ func (l *httpLock) serveAcquire(
 	text := r.URL.Query().Get("ttl")
 	ttl, err := confparse.ParseDuration(cmp.Or(text, "10s"))
 	if err != nil || ttl <= 0 || ttl%time.Millisecond != 0 { // the log stores milliseconds
-		return badRequest("ttl=%.64q: want a positive duration in whole milliseconds, like 10s", text)
+		return httpjson.BadRequest("ttl=%.64q: want a positive duration in whole milliseconds, like 10s", text)
 	}
 	wait, err := parseLockWait(r)
 	if err != nil {
@@ -88,7 +88,7 @@ func (l *httpLock) acquire(
 		_ = s.Close(ctx) // continues in the background; otherwise the session expires
 	}()
 	if s.Timeout() != ttl {
-		return lockHandle{}, 0, badRequest(
+		return lockHandle{}, 0, httpjson.BadRequest(
 			"ttl=%v is outside the cluster's bounds on session timeouts: the nearest permitted value is %v",
 			ttl, s.Timeout())
 	}

@@ -1,0 +1,193 @@
+package admin
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+)
+
+const (
+	testBudget  = 4 << 20
+	testUpload  = 1 << 20
+	testReading = 32
+)
+
+// uploadServer is an HTTP server on pipes, whose handler holds each body for some time.
+type uploadServer struct {
+	t       *testing.T
+	uploads *uploads
+	conns   chan net.Conn
+	clients sync.WaitGroup
+	peak    atomic.Int64 // of uploads.bytes
+}
+
+func (s *uploadServer) Accept() (net.Conn, error) {
+	if c := <-s.conns; c != nil {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+func (s *uploadServer) Close() error   { return nil }
+func (s *uploadServer) Addr() net.Addr { return new(net.TCPAddr) }
+
+func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
+	u := &uploads{maxBytes: func() int64 { return testBudget }, maxReading: testReading}
+	s := &uploadServer{t: t, uploads: u, conns: make(chan net.Conn)}
+	web := &http.Server{Handler: u.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/refused" {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		if _, err := io.Copy(io.Discard, r.Body); err != nil {
+			httpjson.Error(w, httpjson.BadRequest("read the body: %w", err))
+			return
+		}
+		u.mu.Lock()
+		s.peak.Store(max(s.peak.Load(), u.bytes))
+		u.mu.Unlock()
+		time.Sleep(writeTime)
+		if err := r.Context().Err(); err != nil {
+			httpjson.Error(w, err)
+		}
+	}))}
+	go web.Serve(s)
+	t.Cleanup(func() {
+		s.clients.Wait()
+		time.Sleep(writeTime + time.Second) // net/http lingers before it closes a connection
+		close(s.conns)
+		web.Close()
+		if u.bytes != 0 || u.overdrawn != nil || len(u.reading) != 0 {
+			t.Errorf("uploads = %+v after all requests, want nothing in use", u)
+		}
+	})
+	return s
+}
+
+// upload sends a request whose body has the given length, and returns a function that checks its
+// response, and the time until that arrived.
+func (s *uploadServer) upload(
+	path string, length int, body io.Reader,
+) (expect func(status int, within time.Duration)) {
+	ours, theirs := net.Pipe()
+	s.conns <- theirs
+	began, done := time.Now(), make(chan struct{})
+	var resp *http.Response
+	var err error
+	var took time.Duration
+	s.clients.Go(func() {
+		fmt.Fprintf(ours, "PUT %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", path, length)
+		io.Copy(ours, body)
+	})
+	s.clients.Go(func() {
+		defer close(done)
+		defer ours.Close()
+		resp, err = http.ReadResponse(bufio.NewReader(ours), nil)
+		took = time.Since(began)
+	})
+	synctest.Wait()
+	return func(status int, within time.Duration) {
+		s.t.Helper()
+		<-done
+		if err != nil || resp.StatusCode != status || took > within {
+			s.t.Fatalf("response = %+v, %v after %v, want %d within %v", resp, err, took, status, within)
+		}
+		if status == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") == "" {
+			s.t.Error("the refusal has no Retry-After")
+		}
+	}
+}
+
+func zeros(n int) io.Reader { return bytes.NewReader(make([]byte, n)) }
+
+// trickle returns one byte every 100 milliseconds.
+type trickle struct{}
+
+func (trickle) Read([]byte) (int, error) {
+	time.Sleep(100 * time.Millisecond)
+	return 1, nil
+}
+
+func TestConcurrentUploadsSucceedWithinBudget(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 200*time.Millisecond)
+		var all []func(int, time.Duration)
+		for range 20 {
+			all = append(all, s.upload("/", testUpload, zeros(testUpload)))
+		}
+		for _, expect := range all {
+			expect(http.StatusOK, maxMemoryWait)
+		}
+		if peak, want := s.peak.Load(), int64(testBudget+testUpload+20*2*smallBody); peak > want {
+			t.Errorf("peak memory = %d, want at most %d", peak, want)
+		}
+	})
+}
+
+func TestFullUploadBudgetRefusesOnlyLargeBodies(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const writeTime = time.Minute // longer than any read deadline
+		s := newUploadServer(t, writeTime)
+		oversized := s.upload("/", 2*testBudget, zeros(2*testBudget))
+		large := s.upload("/", testUpload, zeros(testUpload))
+		small := s.upload("/", smallBody, zeros(smallBody))
+		backup := s.upload("/v1/restore", 2*testBudget, zeros(2*testBudget))
+		large(http.StatusServiceUnavailable, maxMemoryWait)
+		small(http.StatusOK, writeTime)
+		backup(http.StatusOK, writeTime)
+		oversized(http.StatusOK, writeTime)
+	})
+}
+
+func TestSlowUploadYieldsMemoryOnlyWhenNeeded(t *testing.T) {
+	for name, rest := range map[string]io.Reader{"stalled": zeros(0), "trickling": trickle{}} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				s := newUploadServer(t, 0)
+				const small = 100 // takes ten seconds
+				harmless := s.upload("/", small, io.LimitReader(trickle{}, small))
+				slow := s.upload("/", 4*testBudget, io.MultiReader(zeros(2*testBudget), rest))
+				s.upload("/", testUpload, zeros(testUpload))(http.StatusOK, 2*slowUpload)
+				slow(http.StatusServiceUnavailable, 2*slowUpload)
+				harmless(http.StatusOK, 10*time.Second)
+
+				const tail = 600 // takes a minute
+				s.upload("/", 2*testBudget+tail,
+					io.MultiReader(zeros(2*testBudget), io.LimitReader(trickle{}, tail)),
+				)(http.StatusOK, time.Minute)
+			})
+		})
+	}
+}
+
+func TestLongestStalledUploadYieldsItsConnection(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 0)
+		const length = 100
+		progressing := s.upload("/v1/restore", length, io.LimitReader(trickle{}, length))
+		var stalled []func(int, time.Duration)
+		for range 2 * testReading {
+			stalled = append(stalled, s.upload("/", length, zeros(1)))
+			time.Sleep(10 * time.Millisecond)
+		}
+		s.upload("/", length, zeros(length))(http.StatusOK, 0)
+		stalled[0](http.StatusServiceUnavailable, time.Second)
+		progressing(http.StatusOK, 10*time.Second)
+	})
+}
+
+func TestUnreadBodyDoesNotDelayRefusal(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		newUploadServer(t, 0).upload("/refused", 1000, zeros(1))(http.StatusForbidden, maxDrain)
+	})
+}
