@@ -37,7 +37,7 @@
 //     slow leader is replaced, and leader_placement.go whether a distant one is.
 //     leader_handover.go transfers the leadership to a voter, which leader_handover_successors.go
 //     chooses. All of them use the records in peer_view.go.
-//  5. See how a member behaves without a quorum, in read_freshness.go, read_onlymode.go,
+//  5. See how a member behaves without a quorum, in read_freshness.go, readonly_mode.go,
 //     read_lag.go and read_savedstate.go.
 //  6. Read session_heartbeats.go, session_times.go and session_expiry.go for the renewal and expiry
 //     of sessions. session_outages.go keeps an outage of the cluster from expiring them, and

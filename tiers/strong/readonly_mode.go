@@ -65,16 +65,28 @@ func (m *readOnlyMode) takeConfirmed() bool {
 	return was
 }
 
-// begin enters read-only mode and reports whether the mode changed. It does nothing if a ReadIndex
-// round has succeeded since the last tick, unless the member lags or is quarantined.
+// begin enters read-only mode and reports whether the mode changed. The caller decides without mu,
+// so begin does nothing if the member has recovered meanwhile.
 func (m *readOnlyMode) begin(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.roundConfirmed && !m.lag.lagging.Load() && m.diverged() == nil || m.readOnly.Load() {
+	if m.hasRecovered() || m.readOnly.Load() {
 		return false
 	}
 	m.change(true, since)
 	return true
+}
+
+// hasRecovered reports whether a ReadIndex round since run's last tick has removed the reason to
+// enter read-only mode. A round only proves contact with a quorum. That does not help a member that
+// lags, whose reads would still wait, or one that is quarantined, whose replica is wrong. The
+// caller must hold m.mu.
+func (m *readOnlyMode) hasRecovered() bool {
+	if !m.roundConfirmed {
+		return false
+	}
+	lagging, quarantined := m.lag.lagging.Load(), m.diverged() != nil
+	return !lagging && !quarantined
 }
 
 // end leaves read-only mode and reports whether the mode changed.
@@ -138,11 +150,16 @@ func (m *readOnlyMode) run(ctx context.Context) {
 		now := time.Now()
 		confirmed := m.takeConfirmed()
 		lagging := m.lag.check(confirmed, m.disk.Unfit() != nil)
-		_, known := m.placed.fresh.age()
-		silent, limit := s.tick(now, confirmed || !known), m.extended(m.cfg.ReadOnlyAfter)
-		if known && (lagging || silent >= limit) && m.begin(now.Add(-silent)) {
+		// A member that has not caught up since its start cannot state the age of its replica, so
+		// it stays out of read-only mode, and its silence is not timed yet. See savedState.
+		_, hasCaughtUp := m.placed.fresh.age()
+		silent := s.tick(now, confirmed || !hasCaughtUp)
+		lostQuorum := silent >= m.extended(m.cfg.ReadOnlyAfter)
+		due := hasCaughtUp && (lagging || lostQuorum)
+
+		if due && m.begin(now.Add(-silent)) {
 			msg := "entering read-only mode: cannot reach a quorum"
-			if silent < limit {
+			if !lostQuorum {
 				msg = "entering read-only mode: this member is lagging behind the quorum"
 			}
 			m.log.Warn(msg, "for", m.lag.staleness().Round(time.Millisecond),
@@ -155,7 +172,8 @@ func (m *readOnlyMode) run(ctx context.Context) {
 // caughtUp leaves read-only mode. It is called when this member has applied the index of a
 // ReadIndex round.
 func (m *readOnlyMode) caughtUp() {
-	if !m.lag.advanced() && m.readOnly.Load() && m.end() {
+	lagging := m.lag.advanced()
+	if !lagging && m.readOnly.Load() && m.end() { // checks readOnly first to avoid the lock
 		m.log.Info(
 			"leaving read-only mode: quorum restored and this member has caught up",
 			"zxid", m.tree.Zxid(),
