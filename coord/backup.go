@@ -16,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -97,7 +96,7 @@ func (n *Node) writeBackup(ctx context.Context, w io.Writer, stale bool) (Backup
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: back up the znodes of eventual routes: %w", err)
 	}
-	info, err := strong.BackupWith(ctx, m.strong, w, m.clusterName(), attachment)
+	info, err := m.strong.Backup(ctx, w, m.clusterName(), attachment)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
@@ -187,14 +186,14 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	var saved *eventualBackup
 	inherited := m.inheritance.enabled()
-	done, err := strong.RestoreWith(ctx, m.strong, r, f, func(attachment []byte) (err error) {
+	done, err := m.strong.Restore(ctx, r, f, func(attachment []byte) (err error) {
 		if saved, err = decodeEventualBackup(attachment); err != nil {
 			return err
 		}
 		if err := checkReversibleBackup(m.agreement.Migration(), f, saved); err != nil {
 			return err
 		}
-		return eventual.NewImporter(m.eventual).CheckRestore(saved.znodes)
+		return m.eventual.Importer().CheckRestore(saved.znodes)
 	})
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)

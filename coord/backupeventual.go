@@ -79,7 +79,7 @@ func (b *eventualBackup) describe(info *BackupInfo) {
 
 // collectEventual returns this member's persistent znodes on the given routes.
 func (m *member) collectEventual(routes []routing.Route) *eventualBackup {
-	importer := eventual.NewImporter(m.eventual)
+	importer := m.eventual.Importer()
 	b := &eventualBackup{znodes: importer.Persistent()}
 	if estimateSavedSize(b.znodes) > maxEventualBytes {
 		b.znodes = importer.Protected()

@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func awaitRestoredValue(t *testing.T, n *Node, path, want string) {
@@ -126,7 +125,7 @@ func TestRestoreRejectsCorruptAttachmentAndReportsMissingOne(t *testing.T) {
 		restore := func(attachment string) (Restored, error) {
 			var b bytes.Buffer
 			failOnError(t, second(
-				strong.BackupWith(t.Context(), n.member().strong, &b, "c", []byte(attachment))))
+				n.member().strong.Backup(t.Context(), &b, "c", []byte(attachment))))
 			putValue(t, n, "/newer", "kept")
 			return n.Restore(t.Context(), &b)
 		}

@@ -2,7 +2,6 @@ package coord
 
 import (
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // expiringAgents implements apptier.Entry.ExpiringAgents.
@@ -12,5 +11,5 @@ func (n *Node) expiringAgents() certs.Expiring {
 
 // followers implements apptier.Entry.Followers.
 func (n *Node) followers() map[string]bool {
-	return fromMember(n, func(m *member) map[string]bool { return strong.Followers(m.strong) })
+	return fromMember(n, func(m *member) map[string]bool { return m.strong.Followers() })
 }

@@ -12,7 +12,7 @@ type Hang = strong.Hang
 // Hangs returns the member's components, such as its state machine or disk, that are currently
 // stalled. Unlike [Node.Status], it never blocks on a stalled component.
 func (n *Node) Hangs() []Hang {
-	return fromMember(n, func(m *member) []Hang { return strong.HangsOf(m.strong) })
+	return fromMember(n, func(m *member) []Hang { return m.strong.Hangs() })
 }
 
 // DiskStatus describes the disk that holds a member's data directory.
@@ -30,7 +30,7 @@ type DiskStatus struct {
 // the start: cumulative counts by upper bound in seconds. The histogram is nil on an agent.
 func (n *Node) FsyncLatency() (recent time.Duration, histogram map[float64]uint64) {
 	if m := memberOf(n); m != nil {
-		return strong.FsyncLatency(m.strong)
+		return m.strong.FsyncLatency()
 	}
 	return 0, nil
 }
@@ -39,10 +39,8 @@ func (n *Node) FsyncLatency() (recent time.Duration, histogram map[float64]uint6
 // returns the zero value.
 func (n *Node) Disk() DiskStatus {
 	return fromMember(n, func(m *member) DiskStatus {
-		d := DiskStatus{
-			Dir: m.cfg.Dir, Free: strong.DiskRoom(m.strong), Fsync: m.strong.Metrics().Fsync,
-			Reserve: strong.DiskReserve(m.strong),
-		}
+		d := DiskStatus{Dir: m.cfg.Dir, Fsync: m.strong.Metrics().Fsync}
+		d.Free, d.Reserve = m.strong.DiskSpace()
 		if err := m.strong.DiskErr(); err != nil {
 			d.Trouble = err.Error()
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/eventual"
 )
 
 // moveSteps detect the progress of a move on its leader.
@@ -34,7 +33,7 @@ var moveSteps = []struct {
 }
 
 func copiesOfX(m *member) int {
-	return eventual.NewImporter(m.eventual).Count(func(path string) bool {
+	return m.eventual.Importer().Count(func(path string) bool {
 		return tiers.AtOrBelow(path, "/x")
 	})
 }

@@ -36,7 +36,7 @@ func (n *Node) Voters(ctx context.Context) []VoterStatus {
 func (m *member) probeVoters(ctx context.Context) []VoterStatus {
 	// Report no voters before the first election. Until then, the Raft log has only the bootstrap
 	// configuration, and another voter's empty log does not mean that it has lost data.
-	self, err := strong.StatusOf(ctx, m.strong, m.cfg.Name)
+	self, err := m.strong.StatusOf(ctx, m.cfg.Name)
 	if err != nil || self.LastIndex <= 1 || m.removal.Err() != nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (m *member) probeVoter(ctx context.Context, x *membership.Peer) VoterStatus
 	v := VoterStatus{Name: x.Name}
 	// Both cases indicate a voter whose disk was wiped. Either it responds with an empty log, or it
 	// is rejected because the cluster has registered a different data directory under its name.
-	switch s, err := strong.StatusOf(ctx, m.strong, x.Name); {
+	switch s, err := m.strong.StatusOf(ctx, x.Name); {
 	case err == nil && s.Term == 0 && s.LastIndex == 0, err != nil && m.roster.HasOtherDataDir(x):
 		v.Problem, v.Wiped = "empty data directory", true
 	case err != nil && x.State == "left":
@@ -91,7 +91,7 @@ func voterProblem(s *strong.PeerStatus) string {
 
 // problem returns the reason why this member does not count toward a quorum, if any.
 func (m *member) problem() string {
-	self, err := strong.StatusOf(context.Background(), m.strong, m.cfg.Name)
+	self, err := m.strong.StatusOf(context.Background(), m.cfg.Name)
 	if err != nil {
 		return "" // unreachable: a member reads its own status without a request
 	}

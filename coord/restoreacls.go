@@ -39,7 +39,7 @@ func (m *member) protectSurvivors(
 			closedAny = true
 		}
 	}
-	importer, inherits := eventual.NewImporter(m.eventual), m.inheritance.enabled()
+	importer, inherits := m.eventual.Importer(), m.inheritance.enabled()
 	if !inherits && !closedAny {
 		return nil
 	}

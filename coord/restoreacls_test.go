@@ -100,7 +100,7 @@ func TestRestoreProtectsOpenZnodeThatArrivesLate(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- ns[0].member().restoreAttachment(t.Context(), saved) }()
 		<-time.After(aclSpreadDelay / 2)
-		failOnError(t, eventual.NewImporter(ns[1].member().eventual).Write(
+		failOnError(t, ns[1].member().eventual.Importer().Write(
 			[]eventual.Imported{{Path: path, ACL: tiers.OpenACL}}))
 		failOnError(t, <-done)
 		<-time.After(aclSpreadDelay / 2)

@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // restoreWindow is the number of concurrent writes with which restoreMoved creates znodes.
@@ -57,7 +56,7 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 	}
 
 	// List the open znodes before the restore changes their ACLs; see protectSurvivors.
-	wasOpen := eventual.NewImporter(m.eventual).OpenPaths()
+	wasOpen := m.eventual.Importer().OpenPaths()
 	if err := m.restoreEventual(ctx, b, unmoved); err != nil {
 		return err
 	}
@@ -76,7 +75,7 @@ func (m *member) lacksReplicated(path string) bool {
 func (m *member) restoreEventual(
 	ctx context.Context, b *eventualBackup, znodes []eventual.Imported,
 ) error {
-	importer := eventual.NewImporter(m.eventual)
+	importer := m.eventual.Importer()
 	skipped, err := importer.Restore(znodes)
 	if err != nil {
 		return err
@@ -139,7 +138,7 @@ func (m *member) restoreMoved(ctx context.Context, znodes []eventual.Imported) e
 				return err
 			}
 			paths := convertAll(batch, func(z *eventual.Imported) string { return z.Path })
-			if err := strong.SkipSequences(ctx, m.strong, paths); err != nil {
+			if err := m.strong.SkipSequences(ctx, paths); err != nil {
 				return err
 			}
 		}
@@ -152,7 +151,7 @@ func (m *member) restoreMoved(ctx context.Context, znodes []eventual.Imported) e
 func (m *member) putReplicated(ctx context.Context, z *eventual.Imported) error {
 	write := func(ops ...tiers.Op) error {
 		txn := tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}, Ops: ops}
-		if rules, at := strong.RulesOf(m.strong, z.Path); len(rules) > 0 {
+		if rules, at := m.strong.Rules(z.Path); len(rules) > 0 {
 			txn.Checked = at // otherwise the tree rejects the write
 		}
 		_, err := tiers.Do(ctx, m.strong, txn)

@@ -161,7 +161,7 @@ type TreeStatus struct {
 }
 
 func (m *member) addStats(s *Stats) {
-	s.Retries = strong.Restarts(m.strong)
+	s.Retries = m.strong.Restarts()
 	s.Staleness, s.StalenessKnown = m.strong.Freshness()
 	s.Watches = m.clientWatches(m.strong.Status().Watches.Watches + m.eventual.Stats().Watches)
 }

@@ -4,7 +4,6 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // validates reports whether Submit would parse or check the value that op writes. It must cover all
@@ -26,6 +25,6 @@ func (c *validatingTier) validates(op *tiers.Op) bool {
 
 // hasChecks reports whether a validation rule or a function of Config.CheckValues applies to path.
 func (c *validatingTier) hasChecks(path string) bool {
-	found, _ := strong.RulesOf(c.strong, path)
+	found, _ := c.strong.Rules(path)
 	return len(c.applicableRules(found, path)) > 0 || len(c.customChecksFor(path)) > 0
 }

@@ -24,7 +24,7 @@ func withMember(t *testing.T, f func(t *testing.T, m *member), options ...func(*
 // importZnodes writes znodes regardless of ACLs.
 func (m *member) importZnodes(t *testing.T, znodes ...Imported) {
 	t.Helper()
-	if err := NewImporter(m.tier).Write(znodes); err != nil {
+	if err := m.tier.Importer().Write(znodes); err != nil {
 		t.Fatalf("Write(%+v) = %v, want nil", znodes, err)
 	}
 }
@@ -79,7 +79,7 @@ func TestEachRequestRequiresItsOwnPermission(t *testing.T) {
 			"delete":      {tiers.PermDelete, write(remove(child))},
 		} {
 			for perms := range tiers.PermAll + 1 {
-				NewImporter(m.tier).Clear(func(path string) bool { return path == dir+"/b" })
+				m.tier.Importer().Clear(func(path string) bool { return path == dir+"/b" })
 				m.importZnodes(t,
 					Imported{Path: dir, ACL: []tiers.ACL{{Perms: perms, Who: webUser}}},
 					Imported{Path: child, ACL: tiers.OpenACL})
@@ -137,8 +137,8 @@ func TestEventsCarryACLOfTheirZnode(t *testing.T) {
 		m.tier.AddWatch(child, tiers.ScopePersistent, events)
 		m.importZnodes(t, Imported{Path: child, ACL: webOnly},
 			Imported{Path: child, Data: []byte("secret"), ACL: webOnly})
-		NewImporter(m.tier).AdoptWatch(events, child, tiers.ScopeData, true)
-		NewImporter(m.tier).Clear(func(path string) bool { return path == child })
+		m.tier.Importer().AdoptWatch(events, child, tiers.ScopeData, true)
+		m.tier.Importer().Clear(func(path string) bool { return path == child })
 		if len(events) != 6 {
 			t.Errorf("got %d events, want 4 for the child and 2 for its parent", len(events))
 		}

@@ -12,7 +12,7 @@ import (
 
 func (m *member) restore(t *testing.T, znodes ...Imported) (skipped int) {
 	t.Helper()
-	skipped, err := NewImporter(m.tier).Restore(znodes)
+	skipped, err := m.tier.Importer().Restore(znodes)
 	if err != nil {
 		t.Fatalf("Restore(%+v) = %v, want nil", znodes, err)
 	}
@@ -45,7 +45,7 @@ func TestRestoreRevertsEachPropertyAndRaisesVersions(t *testing.T) {
 				before := m.inspect(t, saved.Path, tiers.WantStat).Stat
 				m.restore(t, saved)
 
-				got := NewImporter(m.tier).Persistent()[0]
+				got := m.tier.Importer().Persistent()[0]
 				stat := got.Stat
 				got.Stat = saved.Stat
 				if !reflect.DeepEqual(got, saved) {
@@ -79,7 +79,7 @@ func TestRestoreSkipsZnodesAtAndBelowEphemerals(t *testing.T) {
 		if got := m.stat(t, "/services/e"); got.EphemeralOwner != id || got.NumChildren != 0 {
 			t.Errorf("Stat of the ephemeral = %+v, want owner %v and no children", got, id)
 		}
-		got, want := pathsOf(NewImporter(m.tier).Persistent()), []string{"/services/other"}
+		got, want := pathsOf(m.tier.Importer().Persistent()), []string{"/services/other"}
 		if !slices.Equal(got, want) {
 			t.Errorf("Persistent = %v, want %v", got, want)
 		}
@@ -88,7 +88,7 @@ func TestRestoreSkipsZnodesAtAndBelowEphemerals(t *testing.T) {
 
 func TestImportAndRestoreWriteNothingIfOneZnodeIsInvalid(t *testing.T) {
 	withMember(t, func(t *testing.T, m *member) {
-		importer, valid := NewImporter(m.tier), Imported{Path: "/services/a", ACL: tiers.OpenACL}
+		importer, valid := m.tier.Importer(), Imported{Path: "/services/a", ACL: tiers.OpenACL}
 		for want, invalid := range map[error]Imported{
 			tiers.ErrBadArguments: {Path: "services", ACL: tiers.OpenACL},
 			tiers.ErrInvalidACL:   {Path: "/services/b"},
@@ -111,7 +111,7 @@ func TestProtectedListsZnodesThatReproduceACLs(t *testing.T) {
 		m.importZnodes(t, Imported{Path: "/services/open", ACL: tiers.OpenACL},
 			Imported{Path: "/services/web", ACL: webOnly},
 			Imported{Path: "/services/web/public", ACL: tiers.OpenACL})
-		got := pathsOf(NewImporter(m.tier).Protected())
+		got := pathsOf(m.tier.Importer().Protected())
 		if want := []string{"/services/web", "/services/web/public"}; !slices.Equal(got, want) {
 			t.Errorf("Protected = %v, want %v", got, want)
 		}
@@ -122,7 +122,7 @@ func TestProtectSetsACLsAndKeepsData(t *testing.T) {
 	withMember(t, func(t *testing.T, m *member) {
 		const existing, missing = "/services/existing", "/services/missing"
 		m.do(t, 0, create(existing, tiers.Persistent))
-		err := NewImporter(m.tier).Protect(
+		err := m.tier.Importer().Protect(
 			[]Imported{{Path: existing, ACL: webOnly}, {Path: missing, ACL: webOnly}})
 		if err != nil {
 			t.Fatalf("Protect = %v, want nil", err)

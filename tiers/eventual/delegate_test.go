@@ -51,9 +51,8 @@ func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
 			t.Errorf("recorded %d members starting with %+v, want 100 dead members",
 				len(ms), ms[:min(1, len(ms))])
 		}
-		if len(g.changed) != 1 || len(g.moved) != 1 {
-			t.Errorf("pending signals: %d changed and %d moved, want 1 each",
-				len(g.changed), len(g.moved))
+		if n := len(g.moved); n != 1 {
+			t.Errorf("pending signals = %d, want 1", n)
 		}
 	})
 }

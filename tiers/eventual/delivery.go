@@ -47,7 +47,7 @@ type Delivery struct {
 }
 
 // NewDelivery starts to track the records that t holds now. The caller must call Close.
-func NewDelivery(t *Tier) *Delivery {
+func (t *Tier) NewDelivery() *Delivery {
 	d := &Delivery{
 		s: t.replicator, confirmed: make(map[*peer]chan struct{}), probing: make(map[*peer]bool),
 		pushed: make(map[*peer]bool), copiesOnly: t.complete.isNew(),

@@ -68,7 +68,7 @@ func TestDeliveryIncludesRecordsOfOtherMembers(t *testing.T) {
 		c.until("m1 has the znodes", func() bool { return holder.has(t, "/services/15") })
 		c.stop(writer)
 		c.delayPages(time.Second)
-		d := NewDelivery(holder.tier)
+		d := holder.tier.NewDelivery()
 		defer d.Close()
 
 		joiner := c.addJoiner()
@@ -93,7 +93,7 @@ func TestDeliveryIncludesRecordAfterGap(t *testing.T) {
 			Path: "/services/late", Origin: remoteOrigin, Seq: 2, Whole: true, Clock: clock,
 			Created: clock, Changed: clock, ACL: tiers.OpenACL,
 		}}, nil)
-		d := NewDelivery(a.tier)
+		d := a.tier.NewDelivery()
 		defer d.Close()
 
 		if !isDelivered(t, d, b, time.Second) {
@@ -111,7 +111,7 @@ func TestDeliveryEndsEvenIfWritesOutpacePeer(t *testing.T) {
 		a := c.members[0]
 		a.createLarge(t, "/services/", 8)
 		c.delayPages(2 * time.Second)
-		d := NewDelivery(a.tier)
+		d := a.tier.NewDelivery()
 		defer d.Close()
 		ctx, cancel := context.WithCancel(t.Context())
 		var writes sync.WaitGroup
@@ -139,7 +139,7 @@ func TestDeliveryForgetsMemberThatRestartsEmpty(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		a.createLarge(t, "/services/", 16)
-		d := NewDelivery(a.tier)
+		d := a.tier.NewDelivery()
 		defer d.Close()
 		if !isDelivered(t, d, b, 5*time.Second) {
 			t.Fatal("Await = false for 5s, want true")
@@ -207,7 +207,7 @@ func TestDeliveryDoesNotWaitForOwnDownload(t *testing.T) {
 		v.mu.RUnlock()
 		joiner.tier.replicator.mergeAndLearn([]*crdt.Record{ahead}, nil)
 
-		d := NewDelivery(joiner.tier)
+		d := joiner.tier.NewDelivery()
 		defer d.Close()
 		if !isDelivered(t, d, source, time.Second) {
 			t.Error("Await = false for a second, want true")
@@ -232,7 +232,7 @@ func TestDeliveryWaitsUntilPeerHasReconciled(t *testing.T) {
 		a.do(t, 0, remove(path))
 		a.dropAllTombstones()
 
-		d := NewDelivery(a.tier)
+		d := a.tier.NewDelivery()
 		defer d.Close()
 		c.delayPages(2 * time.Second)
 		c.net.Heal()
@@ -269,7 +269,7 @@ func TestDeliveryIncludesRepairOfSupersededUpdate(t *testing.T) {
 				update := a.record(path)
 				b.tier.replicator.mergeAndLearn([]*crdt.Record{&update}, nil)
 
-				d := NewDelivery(a.tier)
+				d := a.tier.NewDelivery()
 				defer d.Close()
 				c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 				c.net.SetTaps(func(dialer, _ string) simnet.Tap {

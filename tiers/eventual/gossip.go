@@ -77,7 +77,6 @@ type gossip struct {
 	list      *memberlist.Memberlist
 	transport *transport
 	changes   atomic.Uint64 // incremented whenever known changes
-	changed   notify.Signal // signals membership changes to callers of Tier.Changed
 	moved     notify.Signal // signals membership changes to followMembers
 
 	// listLock serializes memberlist's UpdateNode, Leave and Shutdown. Leave panics after Shutdown,
@@ -111,7 +110,7 @@ type gossip struct {
 
 // newGossip creates the gossip state and loads the members that were known before the restart.
 func newGossip(t *Tier) (*gossip, error) {
-	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
+	g := &gossip{t: t, moved: notify.NewSignal(),
 		known: make(map[string]Member), departed: make(map[string]uint64),
 		lastAddrs: make(map[string]string), tried: make(map[string]time.Time),
 		listLock: make(chan struct{}, 1)}
@@ -322,7 +321,6 @@ func (g *gossip) markLeft(o crdt.Origin) {
 func (g *gossip) notifyChanged() {
 	g.dirty = true
 	g.changes.Add(1)
-	g.changed.Set()
 	g.moved.Set()
 }
 
@@ -460,10 +458,6 @@ func (t *Tier) Members() []Member { return t.gossip.members() }
 
 // Address returns the last known address of the named member, or false if the member is unknown.
 func (t *Tier) Address(name string) (string, bool) { return t.gossip.address(name) }
-
-// Changed returns a channel that receives a value when the membership changes. Several changes may
-// be coalesced into one notification.
-func (t *Tier) Changed() <-chan struct{} { return t.gossip.changed }
 
 // SetMeta replaces the metadata that this member publishes, which is limited to 256 bytes. It waits
 // up to a second for the update to be broadcast, and returns an error if that takes longer. Other

@@ -39,16 +39,12 @@ func TestMembersReportsIdentityAndMetadata(t *testing.T) {
 			t.Errorf("m2's record of m1 = %+v, want alive with m1's address, identity and incarnation",
 				m)
 		}
-		for len(b.tier.Changed()) > 0 {
-			<-b.tier.Changed()
-		}
 		if err := a.tier.SetMeta([]byte("voter")); err != nil {
 			t.Fatal(err)
 		}
-		<-b.tier.Changed()
-		if m := b.memberInfo("m1"); string(m.Meta) != "voter" {
-			t.Errorf("m2's record of m1 = %+v, want metadata voter", m)
-		}
+		c.until("m2 has m1's new metadata", func() bool {
+			return string(b.memberInfo("m1").Meta) == "voter"
+		})
 		if err := a.tier.SetMeta(make([]byte, maxMeta+1)); err == nil {
 			t.Error("SetMeta accepted more than maxMeta bytes")
 		}

@@ -25,6 +25,9 @@ const (
 type Register interface {
 	// Life returns the state of the session as currently known to this member.
 	Life(id tiers.SessionID) Life
+	// Closed reports whether the session is known to have been closed by its client, as opposed to
+	// having expired.
+	Closed(id tiers.SessionID) bool
 	// Heard returns the time of the last activity from the session's client on this member, or zero
 	// if the client is not connected to this member.
 	Heard(id tiers.SessionID) time.Time

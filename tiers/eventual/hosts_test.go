@@ -37,6 +37,8 @@ func (d *fakeRegister) Heard(tiers.SessionID) (at time.Time) {
 	return at
 }
 
+func (*fakeRegister) Closed(tiers.SessionID) bool { return false }
+
 func (d *fakeRegister) Decides() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // route; applications do not need it. Its methods bypass ACLs.
 type Importer struct{ t *Tier }
 
-// NewImporter returns an Importer for t.
-func NewImporter(t *Tier) Importer { return Importer{t} }
+// Importer returns the methods that bypass ACLs.
+func (t *Tier) Importer() Importer { return Importer{t} }
 
 // Imported is a znode that an [Importer] copies from another tier into the eventual tier.
 type Imported struct {

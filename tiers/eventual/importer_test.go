@@ -38,7 +38,7 @@ func TestCollectReturnsZnodesAsTheyWereImported(t *testing.T) {
 				Stat: tiers.Stat{Ctime: 1, Mtime: 2, Version: 3, Aversion: 4, DataLength: 1}},
 		}
 		m.importZnodes(t, want...)
-		got := NewImporter(m.tier).Collect(inServiceDir)
+		got := m.tier.Importer().Collect(inServiceDir)
 		for i := range got {
 			s := &got[i].Stat
 			s.Czxid, s.Mzxid, s.Pzxid = 0, 0, 0 // each tier assigns its own
@@ -52,7 +52,7 @@ func TestCollectReturnsZnodesAsTheyWereImported(t *testing.T) {
 // A znode that is only provisionally deleted would reappear when its session resumes.
 func TestClearDeletesSelectedZnodesIncludingSuspendedOnes(t *testing.T) {
 	withMember(t, func(t *testing.T, m *member) {
-		importer := NewImporter(m.tier)
+		importer := m.tier.Importer()
 		m.do(t, id, open(time.Minute))
 		m.do(t, id, create("/services/ephemeral", tiers.Ephemeral))
 		m.do(t, 0, create("/services/persistent", tiers.Persistent))
@@ -85,9 +85,9 @@ func TestChecksumDependsOnSelectedPathsAndData(t *testing.T) {
 			{create("/services/box", tiers.Container), false},
 			{remove("/services/a"), true},
 		} {
-			before := NewImporter(m.tier).Checksum(inServiceDir)
+			before := m.tier.Importer().Checksum(inServiceDir)
 			m.do(t, id, c.op)
-			if got := NewImporter(m.tier).Checksum(inServiceDir) != before; got != c.changes {
+			if got := m.tier.Importer().Checksum(inServiceDir) != before; got != c.changes {
 				t.Errorf("%v %s changed the checksum = %v, want %v", c.op.Kind, c.op.Path, got, c.changes)
 			}
 		}
@@ -97,7 +97,7 @@ func TestChecksumDependsOnSelectedPathsAndData(t *testing.T) {
 func TestAwaitReturnsOnlyWhenRecordsAreMergedAndOnDisk(t *testing.T) {
 	withMember(t, func(t *testing.T, m *member) {
 		const path = "/services/a"
-		importer := NewImporter(m.tier)
+		importer := m.tier.Importer()
 		m.merge(crdt.Record{Path: "/services/earlier"})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -129,7 +129,7 @@ func TestCollectIncludesSuspendedZnodesOfLiveSessions(t *testing.T) {
 			m.tier.writer.trackSuspended(&r)
 			m.tier.view.mu.Unlock()
 		}
-		got := NewImporter(m.tier).Collect(inServiceDir)
+		got := m.tier.Importer().Collect(inServiceDir)
 		if len(got) != 1 || got[0].Stat.EphemeralOwner != live {
 			t.Errorf("Collect = %+v, want only the znode of the live session", got)
 		}

@@ -117,7 +117,7 @@ func TestWritesFailAfterClose(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
 		m.do(t, 0, create(old, tiers.Persistent))
-		tier, importer := m.tier, NewImporter(m.tier)
+		tier, importer := m.tier, m.tier.Importer()
 		c.stop(m)
 		before := tier.Stats()
 

@@ -15,13 +15,6 @@ import (
 // ephemeral znode, so that a member can report it after a restart or after missing its last change.
 const maxTombstoneData = 2 << 10
 
-// closeReporter is an optional interface of a [Register] that distinguishes sessions that their
-// clients closed from sessions that expired.
-type closeReporter interface {
-	// Closed reports whether a session is known to have been closed by its client.
-	Closed(id tiers.SessionID) bool
-}
-
 // deliberate reports whether r is a tombstone that a client requested, by a delete or by closing
 // its session.
 func deliberate(r *crdt.Record) bool {
@@ -47,7 +40,7 @@ func (v *view) recordLoss(r *crdt.Record, acl *access.List) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
 		return
 	}
-	if v.closer != nil && v.closer.Closed(tiers.SessionID(r.Session)) {
+	if v.register != nil && v.register.Closed(tiers.SessionID(r.Session)) {
 		return
 	}
 	dir, name := tiers.SplitPath(r.Path)

@@ -68,7 +68,7 @@ func TestReconcilingWithReceiverOfInterruptedTransferKeepsZnode(t *testing.T) {
 func TestDeliveryToReceiverOfInterruptedTransferIncludesZnode(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c, holder, receiver := interruptedTransfer(t)
-		d := NewDelivery(holder.tier)
+		d := holder.tier.NewDelivery()
 		defer d.Close()
 		c.net.Heal()
 		c.until("the delivery is confirmed", func() bool {

@@ -18,7 +18,7 @@ func TestImplicitParentFollowsTheReadPermissionsOfItsAncestor(t *testing.T) {
 	defer tier.Close()
 	const parent = "/services/eu/api"
 	web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
-	private, importer := []tiers.ACL{{Perms: tiers.PermAll, Who: web}}, NewImporter(tier)
+	private, importer := []tiers.ACL{{Perms: tiers.PermAll, Who: web}}, tier.Importer()
 	write := func(path string, acl []tiers.ACL) error {
 		return importer.Write([]Imported{{Path: path, ACL: acl}})
 	}
@@ -59,7 +59,7 @@ func TestImplicitParentIsProtectedByItsAncestor(t *testing.T) {
 	}
 	defer tier.Close()
 	web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
-	err = NewImporter(tier).Write([]Imported{
+	err = tier.Importer().Write([]Imported{
 		{Path: "/services", ACL: []tiers.ACL{{Perms: tiers.PermCreate, Who: web}}},
 		{Path: "/services/api/a", ACL: tiers.OpenACL},
 	})

@@ -70,7 +70,7 @@ func TestAcceptedTransactionsAreAtomicAndOthersAreRefused(t *testing.T) {
 				m.do(t, 0, create("/d", tiers.Persistent))
 				m.do(t, 0, create("/d/p", tiers.Persistent))
 				m.do(t, owner, create("/d/own", tiers.Ephemeral))
-				importer := NewImporter(m.tier)
+				importer := m.tier.Importer()
 				if err := importer.Write([]Imported{{Path: "/i/p", ACL: tiers.OpenACL}}); err != nil {
 					t.Fatal(err)
 				}

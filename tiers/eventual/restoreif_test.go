@@ -39,7 +39,7 @@ func TestConditionalRestoreOverwritesOnlyTheStateThatWasSeen(t *testing.T) {
 				want = "saved"
 			}
 			saved := &Imported{Path: contestedPath, Data: []byte("saved"), ACL: tiers.OpenACL}
-			if err := NewImporter(a.tier).RestoreIf(saved, seen); !errors.Is(err, c.wantErr) {
+			if err := a.tier.Importer().RestoreIf(saved, seen); !errors.Is(err, c.wantErr) {
 				t.Errorf("RestoreIf = %v, want %v", err, c.wantErr)
 			}
 			s.collect(a)
@@ -59,7 +59,7 @@ func TestConditionalRestoreReplacesZnodeOfEndedSession(t *testing.T) {
 	s.start(m)
 	s.register.lives[ownerSession] = LifeEnded
 	saved := &Imported{Path: contestedPath, Data: []byte("saved"), ACL: tiers.OpenACL}
-	if err := NewImporter(m.tier).RestoreIf(saved, tiers.Stat{}); err != nil || s.state(m) != "saved" {
+	if err := m.tier.Importer().RestoreIf(saved, tiers.Stat{}); err != nil || s.state(m) != "saved" {
 		t.Errorf("RestoreIf = %v and left %q, want the saved data", err, s.state(m))
 	}
 }

@@ -332,7 +332,7 @@ func (s *tombstoneSim) importAfterDeletion() {
 	s.delete(s.a, imported)
 	s.restart() // detaches the session, so that no member claims the imported znode
 	<-time.After(dropTime)
-	if err := NewImporter(s.b.tier).Write([]Imported{{Path: imported, ACL: tiers.OpenACL,
+	if err := s.b.tier.Importer().Write([]Imported{{Path: imported, ACL: tiers.OpenACL,
 		Stat: tiers.Stat{EphemeralOwner: session}, Timeout: time.Hour}}); err != nil {
 		s.t.Fatal(err)
 	}

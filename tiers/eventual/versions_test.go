@@ -221,7 +221,7 @@ func (m *member) writeAtLimits(t *testing.T, s boundary.Source) {
 	session := boundary.Pick[tiers.SessionID](s, 0, 0, -2, math.MinInt64, math.MaxInt64)
 	z.Stat.EphemeralOwner = session
 	op := tiers.Op{Path: z.Path, Data: z.Data, ACL: z.ACL, Version: tiers.AnyVersion, Timeout: z.Timeout}
-	switch importer := NewImporter(m.tier); s.IntN(6) {
+	switch importer := m.tier.Importer(); s.IntN(6) {
 	case 0:
 		importer.Write([]Imported{z})
 	case 1:

@@ -9,21 +9,16 @@ import (
 )
 
 // Backup writes a point-in-time backup of the replicated tree to w without blocking writes. cluster
-// is the cluster name to record in the backup's header.
+// is the cluster name to record in the backup's header. The attachment is stored there too, and is
+// opaque to the tier. Members use it for the znodes of other tiers.
 //
 // If the member is writing a Raft snapshot, Backup waits for it to finish. If a Raft snapshot
 // becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
 // slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
 // It fails with [tiers.ErrNoSpace] if the disk has no space for that file, and the log is about to
 // take the space that the snapshot needs.
-func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (BackupInfo, error) {
-	return BackupWith(ctx, t, w, cluster, nil)
-}
-
-// BackupWith is like [Tier.Backup], and also stores an attachment, which is opaque to the tier.
-// Strata members use it for the znodes of other tiers; applications do not need it.
-func BackupWith(
-	ctx context.Context, t *Tier, w io.Writer, cluster string, attachment []byte,
+func (t *Tier) Backup(
+	ctx context.Context, w io.Writer, cluster string, attachment []byte,
 ) (_ BackupInfo, err error) {
 	if err := t.diverged(); err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)

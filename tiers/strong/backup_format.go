@@ -66,7 +66,8 @@ type backupHeader struct {
 	Attachment []byte `json:"attachment,omitempty"`
 }
 
-// BackupAttachment returns the data that was passed to [BackupWith], for a backup that was read.
+// BackupAttachment returns the attachment that was passed to [Tier.Backup], for a backup that was
+// read. It is not a method, because package coord exposes BackupInfo to applications.
 func BackupAttachment(info *BackupInfo) []byte { return []byte(info.attachment) }
 
 // encodeBackupHeader returns everything that precedes the tree in a backup file.

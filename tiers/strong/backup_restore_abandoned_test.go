@@ -75,7 +75,7 @@ func (f *restoreFixture) stallAfter(m *member, steps int) *stalledRestore {
 	f.t.Cleanup(s.resume)
 	tier := m.tier
 	go func() {
-		_, err := tier.RestoreBackup(ctx, r)
+		_, err := tier.restoreSeekable(ctx, r)
 		s.result <- err
 	}()
 	time.Sleep(time.Second)
@@ -126,8 +126,8 @@ func (f *restoreFixture) heal() {
 
 func (f *restoreFixture) expectRepeatable(at *member) {
 	f.t.Helper()
-	if _, err := at.tier.RestoreBackup(f.t.Context(), bytes.NewReader(f.raw)); err != nil {
-		f.t.Fatalf("repeated RestoreBackup = %v, want success", err)
+	if _, err := at.tier.restoreSeekable(f.t.Context(), bytes.NewReader(f.raw)); err != nil {
+		f.t.Fatalf("repeated Restore = %v, want success", err)
 	}
 	f.expectRestored(true)
 }
@@ -173,7 +173,7 @@ func TestInterruptedRestoreIsDiscardedAndRepeatable(t *testing.T) {
 						f.heal()
 						s.resume()
 						if err := <-s.result; !errors.Is(err, ErrNotRestored) {
-							t.Errorf("interrupted RestoreBackup = %v, want ErrNotRestored", err)
+							t.Errorf("interrupted Restore = %v, want ErrNotRestored", err)
 						}
 						f.expectRestored(false)
 						f.expectRepeatable(sender)
@@ -258,7 +258,7 @@ func TestSlowRestoreIsNotDiscarded(t *testing.T) {
 			time.Sleep(2 * discardedWithin)
 			s.resume()
 			if err := <-s.result; err != nil {
-				t.Errorf("slow RestoreBackup at %s = %v, want success", sender.name, err)
+				t.Errorf("slow Restore at %s = %v, want success", sender.name, err)
 			}
 		}
 	})
@@ -292,10 +292,10 @@ func TestCanceledRestoreIsDiscardedImmediately(t *testing.T) {
 			for step, piece := range f.pieces {
 				at += len(piece)
 				ctx, cancel := context.WithCancel(t.Context())
-				_, err := sender.tier.RestoreBackup(ctx,
+				_, err := sender.tier.restoreSeekable(ctx,
 					&cancelingReader{Reader: bytes.NewReader(f.raw), at: at, cancel: cancel})
 				if !errors.Is(err, ErrNotRestored) || !errors.Is(err, context.Canceled) {
-					t.Errorf("RestoreBackup canceled before step %d = %v, want ErrNotRestored", step, err)
+					t.Errorf("Restore canceled before step %d = %v, want ErrNotRestored", step, err)
 				}
 				f.expectServing(nil)
 				f.expectRestored(false)
@@ -310,12 +310,12 @@ func TestAbortedRestoreDoesNotDiscardItsReplacement(t *testing.T) {
 		first, second := f.stallAfter(f.follower, 1), f.stallAfter(f.leading, 1)
 		first.resume()
 		if err := <-first.result; !errors.Is(err, ErrNotRestored) {
-			t.Errorf("replaced RestoreBackup = %v, want ErrNotRestored", err)
+			t.Errorf("replaced Restore = %v, want ErrNotRestored", err)
 		}
 		f.sendWithoutKeepalives(&tree.Stage{ID: [16]byte{1}, Drop: true})
 		second.resume()
 		if err := <-second.result; err != nil {
-			t.Errorf("repeated RestoreBackup = %v, want success", err)
+			t.Errorf("repeated Restore = %v, want success", err)
 		}
 	})
 }
@@ -331,7 +331,7 @@ func TestLeaderStaysDuringRestore(t *testing.T) {
 		time.Sleep(relocationTime + nearerPeriod)
 		s.resume()
 		if err := <-s.result; err != nil {
-			t.Errorf("RestoreBackup with a distant leader = %v, want success", err)
+			t.Errorf("Restore with a distant leader = %v, want success", err)
 		}
 	})
 }
@@ -377,9 +377,9 @@ func TestRestoreCountsSessionThatClosesDuringLeaseWait(t *testing.T) {
 			time.Sleep(time.Second)
 			f.leading.do(t, 1, tiers.Op{Kind: tiers.OpCloseSession})
 		})
-		got, err := f.leading.tier.RestoreBackup(t.Context(), bytes.NewReader(f.raw))
+		got, err := f.leading.tier.restoreSeekable(t.Context(), bytes.NewReader(f.raw))
 		if err != nil || got.Ended != 1 {
-			t.Errorf("RestoreBackup = %d ended sessions, %v; want 1", got.Ended, err)
+			t.Errorf("Restore = %d ended sessions, %v; want 1", got.Ended, err)
 		}
 	})
 }

@@ -23,8 +23,8 @@ func TestBackupWithStaleHistoryIsRestored(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
 		c.form()
-		if _, err := m.tier.RestoreBackup(t.Context(), bytes.NewReader(backup)); err != nil {
-			t.Fatalf("RestoreBackup = %v, want nil", err)
+		if _, err := m.tier.restoreSeekable(t.Context(), bytes.NewReader(backup)); err != nil {
+			t.Fatalf("Restore = %v, want nil", err)
 		}
 		if got := m.get(t, "/config/app"); got != "1" {
 			t.Errorf("/config/app = %q, want 1", got)

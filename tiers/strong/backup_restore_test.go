@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,19 +95,19 @@ func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 		mustCreate(t, at.tier, 0, "/forgotten", tiers.Persistent)
 		present := at.tier.tree.Zxid()
 		for _, cut := range []int{0, 100, len(raw) - 1} {
-			if _, err := at.tier.RestoreBackup(
+			if _, err := at.tier.restoreSeekable(
 				t.Context(), bytes.NewReader(raw[:cut]),
 			); !errors.Is(err, ErrBackup) || at.tier.tree.Zxid() != present {
-				t.Errorf("RestoreBackup truncated to %d bytes = %v, want ErrBackup and no change",
+				t.Errorf("Restore truncated to %d bytes = %v, want ErrBackup and no change",
 					cut, err)
 			}
 		}
 		bad := bytes.Clone(raw)
 		bad[len(bad)/2] ^= 1
-		if _, err := at.tier.RestoreBackup(
+		if _, err := at.tier.restoreSeekable(
 			t.Context(), bytes.NewReader(bad),
 		); !errors.Is(err, ErrBackup) || at.tier.tree.Zxid() != present {
-			t.Errorf("RestoreBackup with a flipped bit = %v, want ErrBackup and no change", err)
+			t.Errorf("Restore with a flipped bit = %v, want ErrBackup and no change", err)
 		}
 
 		busy := make(chan error, 1)
@@ -125,7 +126,7 @@ func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 			}
 			busy <- nil
 		}()
-		done, err := at.tier.RestoreBackup(t.Context(), bytes.NewReader(raw))
+		done, err := at.tier.restoreSeekable(t.Context(), bytes.NewReader(raw))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +134,7 @@ func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 			t.Errorf("concurrent write = %v, want success", err)
 		}
 		if done.Zxid <= present || done.Ended != 2 || done.Backup.Tree.Sessions != 1 {
-			t.Errorf("RestoreBackup = %+v, want a zxid above %v, 2 closed sessions and 1 in the backup",
+			t.Errorf("Restore = %+v, want a zxid above %v, 2 closed sessions and 1 in the backup",
 				done, present)
 		}
 		for _, id := range []tiers.SessionID{before, later} {
@@ -196,15 +197,15 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 			Reader: bytes.NewReader(raw), half: int64(len(raw) / 2), open: make(chan struct{}),
 		}
 		go func() {
-			_, err := at.tier.RestoreBackup(t.Context(), held)
+			_, err := at.tier.restoreSeekable(t.Context(), held)
 			ended <- err
 		}()
 		until(t, "the restore is staged", time.Minute, at.tier.tree.Staging)
 		synctest.Wait()
-		if _, err := at.tier.RestoreBackup(
+		if _, err := at.tier.restoreSeekable(
 			t.Context(), bytes.NewReader(raw),
 		); !errors.Is(err, ErrRestoring) {
-			t.Errorf("concurrent RestoreBackup = %v, want ErrRestoring", err)
+			t.Errorf("concurrent Restore = %v, want ErrRestoring", err)
 		}
 		if f := leader.tier.raft.Snapshot(); f.Error() == nil {
 			t.Error("Raft snapshot succeeded while a restore was staged, want an error")
@@ -213,7 +214,7 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 		c.leader(leader.name)
 		close(held.open)
 		if err := <-ended; !errors.Is(err, ErrNotRestored) {
-			t.Errorf("RestoreBackup after leader loss = %v, want ErrNotRestored", err)
+			t.Errorf("Restore after leader loss = %v, want ErrNotRestored", err)
 		}
 		c.ready(at)
 		if _, err := at.tier.Read(
@@ -222,8 +223,8 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 			t.Errorf("Read(/new) after the aborted restore = %v, want success and nothing staged",
 				err)
 		}
-		if _, err := at.tier.RestoreBackup(t.Context(), bytes.NewReader(raw)); err != nil {
-			t.Errorf("retried RestoreBackup = %v, want success", err)
+		if _, err := at.tier.restoreSeekable(t.Context(), bytes.NewReader(raw)); err != nil {
+			t.Errorf("retried Restore = %v, want success", err)
 		}
 		c.start(leader)
 		c.ready(leader)
@@ -240,10 +241,10 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := at.tier.RestoreBackup(
+		if _, err := at.tier.restoreSeekable(
 			ctx, bytes.NewReader(raw),
 		); !errors.Is(err, ErrNotRestored) {
-			t.Errorf("RestoreBackup without a quorum = %v, want ErrNotRestored", err)
+			t.Errorf("Restore without a quorum = %v, want ErrNotRestored", err)
 		}
 	})
 }
@@ -263,7 +264,7 @@ func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		result := make(chan error, 1)
 		go func() {
-			_, err := tier.RestoreBackup(ctx, bytes.NewReader(raw))
+			_, err := tier.restoreSeekable(ctx, bytes.NewReader(raw))
 			result <- err
 		}()
 		until(t, "the restore is staged", time.Minute, leader.tier.tree.Staging)
@@ -353,4 +354,14 @@ func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
 	if _, err := rs.begin(); err != nil {
 		t.Errorf("begin after a restore = %v, want nil", err)
 	}
+}
+
+// restoreSeekable calls Restore with r as its own spool, so that a test controls both passes over
+// the backup.
+func (t *Tier) restoreSeekable(ctx context.Context, r io.ReadSeeker) (Restored, error) {
+	spool := struct {
+		io.ReadSeeker
+		io.Writer
+	}{r, io.Discard}
+	return t.Restore(ctx, r, spool, func([]byte) error { return nil })
 }

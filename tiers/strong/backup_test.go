@@ -17,7 +17,7 @@ import (
 func backupOf(t *testing.T, tier *Tier) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := tier.Backup(t.Context(), &b, "c"); err != nil {
+	if _, err := tier.Backup(t.Context(), &b, "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -82,13 +82,13 @@ func TestBackupWaitsForSnapshot(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		given := make(chan error, 1)
 		go func() {
-			_, err := tier.Backup(ctx, new(bytes.Buffer), "c")
+			_, err := tier.Backup(ctx, new(bytes.Buffer), "c", nil)
 			given <- err
 		}()
 		done := make(chan error, 1)
 		var b bytes.Buffer
 		go func() {
-			_, err := tier.Backup(t.Context(), &b, "c")
+			_, err := tier.Backup(t.Context(), &b, "c", nil)
 			done <- err
 		}()
 		synctest.Wait()
@@ -106,7 +106,7 @@ func TestBackupWaitsForSnapshot(t *testing.T) {
 		if _, err := ReadBackup(&b); err != nil {
 			t.Error(err)
 		}
-		if _, err := tier.Backup(t.Context(), fullWriter{}, "c"); !errors.Is(err, errFull) {
+		if _, err := tier.Backup(t.Context(), fullWriter{}, "c", nil); !errors.Is(err, errFull) {
 			t.Errorf("Backup to a full disk = %v, want errFull", err)
 		}
 		backupOf(t, tier) // blocks if the failed backup still holds its snapshot
@@ -151,7 +151,7 @@ func TestSlowBackupReaderDoesNotBlockSnapshot(t *testing.T) {
 		r, w := io.Pipe()
 		done := make(chan error, 1)
 		go func() {
-			_, err := tier.Backup(t.Context(), w, "c")
+			_, err := tier.Backup(t.Context(), w, "c", nil)
 			done <- errors.Join(err, w.Close())
 		}()
 		var got bytes.Buffer

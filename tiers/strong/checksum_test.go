@@ -112,7 +112,7 @@ func (m *member) expectRefusals(t *testing.T) {
 	_, errs["local read"] = m.tier.ReadLocal(tiers.Query{Path: "/a", Want: tiers.WantData})
 	_, errs["write"] = tiers.Do(ctx, m.tier, tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
 	_, errs["feed"] = m.tier.Feed(tiers.FeedQuery{Path: "/"})
-	_, errs["backup"] = m.tier.Backup(ctx, io.Discard, "")
+	_, errs["backup"] = m.tier.Backup(ctx, io.Discard, "", nil)
 	_, errs["outcome"] = m.tier.Outcome(ctx, tiers.WriteID{Member: 1, Incarnation: 1, Number: 1}, false)
 	for name, err := range errs {
 		if !errors.Is(err, errDiverged) || !errors.Is(err, tiers.ErrUnavailable) {
@@ -122,7 +122,7 @@ func (m *member) expectRefusals(t *testing.T) {
 	if took := time.Since(start); took > time.Second {
 		t.Errorf("refusals took %v, want less than a second", took)
 	}
-	Walk(m.tier, "/", func(z *Znode) bool {
+	m.tier.Walk("/", func(z *Znode) bool {
 		t.Errorf("Walk visited %s, want no znode", z.Path)
 		return false
 	})
@@ -401,7 +401,7 @@ func TestRoutineOperationsCauseNoChecksumMismatch(t *testing.T) {
 			}
 		}
 		var backup bytes.Buffer
-		if _, err := leader.tier.Backup(t.Context(), &backup, ""); err != nil {
+		if _, err := leader.tier.Backup(t.Context(), &backup, "", nil); err != nil {
 			t.Fatal(err)
 		}
 		defer startWriter(t, leader)()
@@ -411,7 +411,7 @@ func TestRoutineOperationsCauseNoChecksumMismatch(t *testing.T) {
 		leader.compactLog(t)
 		c.start(m)
 		check("installing a snapshot")
-		if _, err := leader.tier.RestoreBackup(t.Context(),
+		if _, err := leader.tier.restoreSeekable(t.Context(),
 			bytes.NewReader(backup.Bytes())); err != nil {
 			t.Fatal(err)
 		}

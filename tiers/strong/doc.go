@@ -5,9 +5,12 @@
 // cluster formation, membership and sessions, and which supplies the internal network port that
 // [Config] requires.
 //
+// Compatibility is promised only for what the example and the manual show, and for the types and
+// errors that package coord exposes. The other names can change in any release.
+//
 // [Open] starts one member and returns a [Tier], which implements [tiers.Tier]. One member forms
 // the cluster with [Tier.Bootstrap], and the leader adds the others with [Tier.Add]. [Tier.Backup]
-// and [Tier.RestoreBackup] save and restore the tree, and [ReadBackup] verifies a backup offline.
+// and [Tier.Restore] save and restore the tree, and [ReadBackup] verifies a backup offline.
 // [Recover] rebuilds a cluster from one member's data directory after a permanent loss of quorum.
 //
 // # Design

@@ -28,10 +28,10 @@ func TestFeatureLevelGatesRestore(t *testing.T) {
 		mustCreate(t, later.members[0].tier, 0, "/later", tiers.Persistent)
 		backup := backupOf(t, later.members[0].tier)
 		at := old.others(old.leader(""))[0]
-		if _, err := at.tier.RestoreBackup(
+		if _, err := at.tier.restoreSeekable(
 			t.Context(), bytes.NewReader(backup),
 		); !errors.Is(err, ErrNotRestored) {
-			t.Errorf("RestoreBackup from a higher feature level = %v, want ErrNotRestored", err)
+			t.Errorf("Restore from a higher feature level = %v, want ErrNotRestored", err)
 		}
 		leader := old.leader("")
 		if err := leader.tier.RaiseLevel(NewestLevel + 1); err == nil {
@@ -45,9 +45,9 @@ func TestFeatureLevelGatesRestore(t *testing.T) {
 				<-time.After(10 * time.Millisecond)
 			}
 		}
-		if _, err := at.tier.RestoreBackup(t.Context(), bytes.NewReader(backup)); err != nil ||
+		if _, err := at.tier.restoreSeekable(t.Context(), bytes.NewReader(backup)); err != nil ||
 			at.get(t, "/later") != "/later" {
-			t.Errorf("RestoreBackup at the same feature level = %v, want nil and /later restored",
+			t.Errorf("Restore at the same feature level = %v, want nil and /later restored",
 				err)
 		}
 	})
@@ -100,9 +100,9 @@ func TestRestoreRejectsBackupOfNextFeatureLevel(t *testing.T) {
 			c.form()
 		}
 		backup := bytes.NewReader(backupOf(t, next.members[0].tier))
-		_, err := old.members[0].tier.RestoreBackup(t.Context(), backup)
+		_, err := old.members[0].tier.restoreSeekable(t.Context(), backup)
 		if !errors.Is(err, ErrNotRestored) {
-			t.Errorf("RestoreBackup = %v, want ErrNotRestored", err)
+			t.Errorf("Restore = %v, want ErrNotRestored", err)
 		}
 	})
 }

@@ -125,26 +125,11 @@ func (t *Tier) Demote(name string) error {
 // Reachable returns the set of named members that respond within five heartbeats. This member
 // always counts as reachable.
 func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
-	ctx, cancel := context.WithTimeout(ctx, t.extended(5*t.cfg.Heartbeat))
-	defer cancel()
-	answered := make(chan string, len(names))
-	var probes sync.WaitGroup
-	for _, name := range names {
-		probes.Go(func() {
-			if name == t.cfg.Name {
-				answered <- name
-			} else if _, err := t.members.statusOf(ctx, name); err == nil {
-				answered <- name
-			}
-		})
+	reachable := make(map[string]bool)
+	for name := range t.Progress(ctx, names) {
+		reachable[name] = true
 	}
-	probes.Wait()
-	close(answered)
-	there := make(map[string]bool)
-	for name := range answered {
-		there[name] = true
-	}
-	return there
+	return reachable
 }
 
 // Leader returns the name and address of the current leader, or empty strings if this member knows
@@ -170,12 +155,9 @@ func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 	applied := make(map[string]uint64)
 	for _, name := range names {
 		probes.Go(func() {
-			s := t.peerStatus()
-			if name != t.cfg.Name {
-				var err error
-				if s, err = t.members.statusOf(ctx, name); err != nil {
-					return
-				}
+			s, err := t.StatusOf(ctx, name)
+			if err != nil {
+				return
 			}
 			mu.Lock()
 			applied[name] = s.Applied

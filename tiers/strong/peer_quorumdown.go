@@ -24,7 +24,7 @@ type refusalProbe struct {
 // QuorumDown reports whether so many voters refuse connections that no election can succeed. That
 // is known long before the member enters read-only mode. QuorumDown does not block: it uses the
 // probes that earlier calls have started, so the caller must poll it several times per second.
-func QuorumDown(t *Tier) bool {
+func (t *Tier) QuorumDown() bool {
 	voters, down := 0, 0
 	for _, s := range t.Servers() {
 		if !s.Voter {

@@ -80,7 +80,7 @@ func (e *engine) followers() map[string]*peer {
 // Followers returns the voters and non-voters that have probed t as their leader within
 // Config.MaxHeartbeat, and for each whether it is up to date, which means that it does not lag. The
 // result is empty unless t is the leader.
-func Followers(t *Tier) (upToDate map[string]bool) {
+func (t *Tier) Followers() (upToDate map[string]bool) {
 	if !t.isLeader() {
 		return nil
 	}

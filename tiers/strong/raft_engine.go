@@ -296,10 +296,10 @@ func (e *engine) unavailable() error {
 		return fmt.Errorf("%w: this member does not belong to a cluster yet", tiers.ErrUnavailable)
 	case e.disk.Damage() != nil:
 		return fmt.Errorf("%w: %w", tiers.ErrUnavailable, e.disk.Damage())
-	case diskTrouble(e.disk) != nil:
+	case e.disk.Trouble() != nil:
 		return fmt.Errorf(
 			"%w: this member's disk is unhealthy: %w; use another member", tiers.ErrUnavailable,
-			diskTrouble(e.disk),
+			e.disk.Trouble(),
 		)
 	case lag != nil && leader != "":
 		return fmt.Errorf("%w: %w; use another member", tiers.ErrUnavailable, lag)

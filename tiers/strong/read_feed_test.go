@@ -175,7 +175,7 @@ func TestFeedSendsDifferencesAfterRestore(t *testing.T) {
 			for err == nil && string(x.Znodes["/n7"].Data) != "old" {
 				err = x.Follow(t.Context(), f, func() bool { return true })
 				if err == nil && len(raw) > 0 {
-					_, err = m.tier.RestoreBackup(t.Context(), bytes.NewReader(raw))
+					_, err = m.tier.restoreSeekable(t.Context(), bytes.NewReader(raw))
 					raw = nil
 				}
 			}

@@ -22,7 +22,7 @@ func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 }
 
 // WatchesOf returns the number of watches that w has on this member.
-func WatchesOf(t *Tier, w tiers.Watcher) int { return t.tree.Hub().Of(w) }
+func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.tree.Hub().Of(w) }
 
 // EachDataWatch calls f for each watch on this member that fires on data changes. f runs under a
 // lock, so it must return quickly and must not add or remove watches.

@@ -19,7 +19,7 @@ func stallBackup(t *testing.T, m *faultMember) (finish func() error) {
 	t.Cleanup(func() { r.Close() })
 	tier := m.currentTier()
 	go func() {
-		_, err := tier.Backup(t.Context(), w, "c")
+		_, err := tier.Backup(t.Context(), w, "c", nil)
 		w.CloseWithError(err)
 	}()
 	<-time.After(time.Second)

@@ -19,17 +19,16 @@ type Hang struct {
 // slowEntry is how long the state machine may go without progress before it is reported as a Hang.
 const slowEntry = time.Second
 
-// HangsOf returns the member's current stalls. It does not wait for the disk or the state machine,
+// Hangs returns the member's current stalls. It does not wait for the disk or the state machine,
 // so it is safe to call while they are stuck.
-func HangsOf(t *Tier) (list []Hang) {
-	if entry, since := ApplyingAt(t); since > slowEntry {
+func (t *Tier) Hangs() (list []Hang) {
+	if entry, since := t.ApplyingAt(); since > slowEntry {
 		list = append(list, Hang{
 			fmt.Sprintf("the state machine is stuck at log entry %d", entry), since,
 			"strong.(*fsm).ApplyBatch",
 		})
 	}
-	var disk *DiskError
-	if errors.As(t.DiskErr(), &disk) && disk.Hangs > 0 {
+	if disk, ok := errors.AsType[*DiskError](t.DiskErr()); ok && disk.Hangs > 0 {
 		list = append(list, Hang{What: "a write to " + disk.What + " is stalled", For: disk.Hangs})
 	}
 	return list
@@ -38,14 +37,14 @@ func HangsOf(t *Tier) (list []Hang) {
 // ApplyingAt returns the index of the log entry that the state machine is applying, to within a few
 // entries, and how long it has been there. The duration is 0 if the state machine is idle.
 // ApplyingAt takes no locks.
-func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.progress.current() }
+func (t *Tier) ApplyingAt() (entry uint64, since time.Duration) { return t.fsm.progress.current() }
 
-// DiskRoom returns the free disk space in bytes at the last measurement, or 0 if it is unknown.
-func DiskRoom(t *Tier) uint64 { return t.space.free.Now().Free }
-
-// DiskReserve returns how many bytes this member tries to keep free on its disk (see
-// Config.DiskReserve), or 0 if the disk has not been measured.
-func DiskReserve(t *Tier) uint64 { return t.space.free.Now().Reserve }
+// DiskSpace returns the free bytes on the disk at the last measurement, and the number that this
+// member tries to keep free (see Config.DiskReserve). Both are 0 if the disk has not been measured.
+func (t *Tier) DiskSpace() (free, reserve uint64) {
+	room := t.space.free.Now()
+	return room.Free, room.Reserve
+}
 
 // applyProgress tracks the position of the state machine for stall detection.
 type applyProgress struct {

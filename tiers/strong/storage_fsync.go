@@ -40,7 +40,7 @@ func (l *fsyncLatency) histogram() map[float64]uint64 {
 // FsyncLatency returns a moving average of the duration of recent log fsyncs, and a histogram of
 // all fsyncs since startup. The histogram holds cumulative counts by upper bound in seconds.
 // FsyncLatency does not wait for the disk.
-func FsyncLatency(t *Tier) (recent time.Duration, histogram map[float64]uint64) {
+func (t *Tier) FsyncLatency() (recent time.Duration, histogram map[float64]uint64) {
 	t.metrics.mu.Lock()
 	l := t.metrics.fsyncs
 	t.metrics.mu.Unlock()

@@ -155,16 +155,16 @@ func TestBackupThatExceedsMemoryBudgetIsNotRestored(t *testing.T) {
 	var backup bytes.Buffer
 	runWithSimDisks(t, 1, func(*Config) {}, func(t *testing.T, c *faultCluster) {
 		c.members[0].fill(t)
-		if _, err := c.members[0].currentTier().Backup(t.Context(), &backup, ""); err != nil {
+		if _, err := c.members[0].currentTier().Backup(t.Context(), &backup, "", nil); err != nil {
 			t.Fatal(err)
 		}
 	})
 	runWithSimDisks(t, 1, derivedLimits(equalLimits), func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		m.awaitCap(t)
-		_, err := m.currentTier().RestoreBackup(t.Context(), bytes.NewReader(backup.Bytes()))
+		_, err := m.currentTier().restoreSeekable(t.Context(), bytes.NewReader(backup.Bytes()))
 		if !errors.Is(err, ErrNotRestored) || !strings.Contains(err.Error(), "memory limit") {
-			t.Errorf("RestoreBackup = %v, want ErrNotRestored because of the memory limit", err)
+			t.Errorf("Restore = %v, want ErrNotRestored because of the memory limit", err)
 		}
 	})
 }

@@ -262,7 +262,7 @@ func TestRestoreExpiresNothingEarly(t *testing.T) {
 		m.do(t, 0, renew("/changed", time.Hour))
 		<-time.After(10 * time.Second)
 		restored := time.Now()
-		if _, err := m.tier.RestoreBackup(t.Context(), bytes.NewReader(backup)); err != nil {
+		if _, err := m.tier.restoreSeekable(t.Context(), bytes.NewReader(backup)); err != nil {
 			t.Fatal(err)
 		}
 		var checks sync.WaitGroup

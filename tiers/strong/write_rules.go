@@ -8,10 +8,10 @@ import (
 // Rule is a validation rule for znode data; see rulepath.Root.
 type Rule = tree.Rule
 
-// RulesOf returns the validation rules that apply to path according to the local tree, and a zxid.
+// Rules returns the validation rules that apply to path according to the local tree, and a zxid.
 // A caller that validates a write against them must set Txn.Checked to that zxid, so that the tree
 // can detect outdated rules.
-func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) {
+func (t *Tier) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	at = tiers.Zxid(t.zxid.load())
 	if !t.tree.HasRules() {
 		return nil, at

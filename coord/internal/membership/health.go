@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // healthTimeout limits the request for the health report of a member that has just responded.
@@ -36,7 +35,7 @@ func (ms *Manager) probeHealth(ctx context.Context, names []string) health {
 	for name := range reachable {
 		probes.Go(func() {
 			problem := "no health report"
-			if s, err := strong.StatusOf(ctx, ms.raft, name); err == nil {
+			if s, err := ms.raft.StatusOf(ctx, name); err == nil {
 				problem = ms.voterProblem(s)
 			}
 			mu.Lock()

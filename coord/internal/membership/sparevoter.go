@@ -22,7 +22,7 @@ func (ms *Manager) suspendSpareVoter(ctx context.Context) {
 		return
 	}
 	members, registered := ms.roster.Members(), ms.raft.Registered()
-	name := spareVoter(members, registered, strong.Followers(ms.raft))
+	name := spareVoter(members, registered, ms.raft.Followers())
 	replacesDisk := func(m Peer) bool { return ms.roster.HasOtherDataDir(&m) }
 	if name == "" || slices.ContainsFunc(members, replacesDisk) {
 		return

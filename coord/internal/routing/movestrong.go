@@ -135,7 +135,7 @@ func (r *Rerouter) graft(ctx context.Context, s *Settings, znodes []strong.Znode
 		}
 		err := ctx.Err()
 		if err == nil {
-			err = strong.Graft(r.raft, encoded, znodes[:n])
+			err = r.raft.Graft(encoded, znodes[:n])
 		}
 		if err != nil {
 			return fmt.Errorf("%w: copy znodes to the strong tier: %w", tiers.ErrUnavailable, err)
@@ -201,7 +201,7 @@ func (r *Rerouter) submit(
 	var pending []*tiers.Pending
 	if err := r.fenced(s, func() error {
 		for _, op := range ops {
-			_, rules := strong.RulesOf(r.raft, op.Path)
+			_, rules := r.raft.Rules(op.Path)
 			pending = append(pending, r.raft.Submit(ctx, tiers.Txn{
 				Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op}, Checked: rules,
 			}))

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // prepareMove adjusts the strong and eventual tiers to the current phase of a move between them,
@@ -14,7 +13,7 @@ import (
 func (r *Table) prepareMove(was, s *Settings) {
 	if s.Move == nil {
 		if was.Move != nil {
-			strong.Mute(r.strong, nil)
+			r.strong.Mute(nil)
 			r.importer.Mute(nil)
 		}
 		return
@@ -32,7 +31,7 @@ func (r *Table) prepareMove(was, s *Settings) {
 		r.importer.HideEnded() // the strong tree has already deleted these znodes
 	}
 	routes := slices.Clone(s.Routes)
-	strong.Mute(r.strong, func(path string) bool {
+	r.strong.Mute(func(path string) bool {
 		return Lookup(routes, path).tree() != TierStrong && !isAtOrBelow(path, "/zookeeper")
 	})
 	r.importer.Mute(func(path string) bool { return Lookup(routes, path).tree() != TierEventual })
@@ -95,7 +94,7 @@ func (r *Table) adoptWatch(
 		r.Router.Unwatch(w, "", tiers.ScopeAny)
 		session.WatchesLost(errWatchMoved)
 	case tree == TierStrong:
-		strong.AdoptWatch(r.strong, w, path, scope, existed)
+		r.strong.AdoptWatch(w, path, scope, existed)
 	default:
 		r.importer.AdoptWatch(w, path, scope, existed)
 	}

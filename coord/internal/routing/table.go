@@ -80,7 +80,7 @@ type Table struct {
 func NewTable(c TableConfig, s *Settings) (*Table, error) {
 	r := &Table{
 		strong: c.Strong, eventual: c.Eventual, zxid: c.Zxid,
-		importer: eventual.NewImporter(c.Eventual),
+		importer: c.Eventual.Importer(),
 		readonly: make(map[time.Duration]*readonly.Tier),
 	}
 	r.addTrees(c.Custom)
@@ -117,8 +117,7 @@ func (r *Table) addTrees(custom map[string]CustomTier) {
 		}
 	}
 	r.trees = []*Tree{
-		{TierStrong, r.strong, r.strong.ReadLocal, r.strongOwners,
-			func(w tiers.Watcher) int { return strong.WatchesOf(r.strong, w) }},
+		{TierStrong, r.strong, r.strong.ReadLocal, r.strongOwners, r.strong.WatchesOf},
 		{TierEventual, r.eventual, read(r.eventual), r.eventual.Owners, r.eventual.WatchesOf},
 	}
 	for _, name := range slices.Sorted(maps.Keys(custom)) {

@@ -223,7 +223,7 @@ func (r *restorer) read(ctx context.Context, path string, s store) (*strong.Znod
 
 // readReplicated reads this member's replica, which has applied every write of the restore.
 func (r *restorer) readReplicated(path string) (found *strong.Znode) {
-	strong.Walk(r.Strong, path, func(z *strong.Znode) bool {
+	r.Strong.Walk(path, func(z *strong.Znode) bool {
 		found = z
 		return false
 	})

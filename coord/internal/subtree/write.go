@@ -67,7 +67,7 @@ func (r *restorer) writeEventual(c *change) error {
 	if c.live != nil {
 		seen = c.live.Stat
 	}
-	return eventual.NewImporter(r.Eventual).RestoreIf(&restored, seen)
+	return r.Eventual.Importer().RestoreIf(&restored, seen)
 }
 
 // ops returns the operations that apply c atomically. The chunks of a large value must exist.
