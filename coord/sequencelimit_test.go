@@ -12,9 +12,9 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // sequenceClient is a member or an agent.
@@ -58,7 +58,7 @@ func TestExhaustedSequenceIsExplainedToEveryClient(t *testing.T) {
 		c.node = c.members[0].current()
 		c.seed(createOp("/full", ""), createOp("/pool", ""), createOp("/pool/leases", ""))
 		for _, path := range []string{"/full", "/pool/leases"} {
-			raise := tiers.Op{Kind: seqgap.OpRaise, Path: path, Version: math.MaxInt32}
+			raise := tiers.Op{Kind: strong.OpRaiseCounter, Path: path, Version: math.MaxInt32}
 			c.must(c.goClient(c.node.member().strong, super)(raise))
 		}
 		agent := c.testCluster.openAgent("10.0.2.1", "", c.addresses()...)

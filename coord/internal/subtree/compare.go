@@ -9,7 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/manifest"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -182,12 +181,12 @@ func (r *restorer) counterFor(c *change) int32 {
 		counter := int32(uint32(stat.Cversion+stat.NumChildren) / 2)
 		switch {
 		case !r.archive.contains(e.path) && !parentOfNumbered, survived && counter >= e.counter,
-			counter >= seqgap.Skip(e.counter, stat.Ctime-backup.At, int64(stat.Czxid-backup.Zxid)):
+			counter >= strong.RestoredCounter(e.counter, stat.Ctime-backup.At, int64(stat.Czxid-backup.Zxid)):
 			return 0
 		}
 		now = max(now, stat.Ctime)
 	}
-	return seqgap.Skip(e.counter, now-backup.At+clockMargin.Milliseconds(),
+	return strong.RestoredCounter(e.counter, now-backup.At+clockMargin.Milliseconds(),
 		int64(r.Zxid()-backup.Zxid)+zxidMargin)
 }
 

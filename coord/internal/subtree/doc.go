@@ -28,8 +28,8 @@
 //
 // A znode's earlier incarnations have issued all their numbers before its creation. The counter of
 // a znode that was created after the backup must therefore exceed the saved one by the gap for the
-// time and the transactions between the two; see package seqgap. That bound never changes, so a
-// second restore finds it satisfied. A znode that has existed since the backup needs no gap.
+// time and the transactions between the two; see strong.RestoredCounter. That bound never changes,
+// so a second restore finds it satisfied. A znode that has existed since the backup needs no gap.
 //
 // Eventual routes need no gap either, because each member keeps its counter for a deleted path.
 package subtree

@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // write applies one change.
@@ -89,7 +89,7 @@ func (r *restorer) ops(c *change) (ops []tiers.Op) {
 	default:
 	}
 	if c.counter != 0 {
-		ops = append(ops, tiers.Op{Kind: seqgap.OpRaise, Path: c.saved.Path, Version: c.counter})
+		ops = append(ops, tiers.Op{Kind: strong.OpRaiseCounter, Path: c.saved.Path, Version: c.counter})
 	}
 	return ops
 }

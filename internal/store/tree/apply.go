@@ -3,7 +3,6 @@ package tree
 import (
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/internal/store/control"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -169,8 +168,8 @@ func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
 		a.admitted = 0
 		a.endSession(a.txn.Session, a.z, false)
 		return nil
-	case seqgap.OpRaise:
-		if a.level >= seqgap.MinLevel {
+	case OpRaiseCounter:
+		if a.level >= Level5 {
 			return a.raiseCounter(op)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/internal/testkit/boundary"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -68,7 +67,7 @@ func clearUnloggedFields(txn *tiers.Txn) {
 func importAtLimits(t *testing.T, s boundary.Source, level Level) *Tree {
 	b := NewBuilder()
 	for _, path := range []string{"/a", "/b", "/a/x", "/b/x"} {
-		creates := boundary.Pick(s, s.Int32(), -1, -seqgap.Min, math.MaxInt32-1)
+		creates := boundary.Pick(s, s.Int32(), -1, -minSequenceGap, math.MaxInt32-1)
 		if creates == 0 {
 			creates = 1 // the znode may have a child
 		}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/backupscan"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/internal/store/autocreate"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -97,7 +96,7 @@ func (d *Discarded) addTxn(txn *tiers.Txn) {
 			d.addChild(op.Path, noFloor)
 		case op.Kind == tiers.OpOpenSession && txn.Session != 0:
 			d.sessions = append(d.sessions, txn.Session)
-		case op.Kind == seqgap.OpRaise && tiers.IsSuper(txn.Caller):
+		case op.Kind == OpRaiseCounter && tiers.IsSuper(txn.Caller):
 			d.advanceCounter(op.Path, op.Version, 0)
 		}
 		if strings.Count(op.Path, "/") > tiers.MaxDepth {

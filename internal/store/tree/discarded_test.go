@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -81,7 +80,7 @@ func TestDiscardedEntriesAdvanceCountersLikeAppliedOnes(t *testing.T) {
 		"leader with a fast clock": {fastClock},
 		"automatic parent":         {entryOfOps(nested)},
 		"invalid path":             {entryOfOps(createWithPath("", 0))},
-		"raised counter":           {entryOfOps(tiers.Op{Kind: seqgap.OpRaise, Path: "/q", Version: 1 << 28})},
+		"raised counter":           {entryOfOps(tiers.Op{Kind: OpRaiseCounter, Path: "/q", Version: 1 << 28})},
 		"session":                  {entryOfOps(tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})},
 		"registration":             {{Register: &Registration{Name: "new"}}},
 		"feature level":            {{Level: NewestLevel}},
@@ -149,7 +148,7 @@ func checkDiscardedCounters(t *testing.T, level Level, entries []*Entry, kept in
 func TestDiscardedEntriesAdvanceNoCounterNeedlessly(t *testing.T) {
 	const now, highCounter = discardTime + 60_000, 1 << 30
 	tr := treeWithQueue(t, NewestLevel, entryOfOps(createWithPath("/box", tiers.Container)))
-	refused := entryOfOps(tiers.Op{Kind: seqgap.OpRaise, Path: "/q", Version: highCounter})
+	refused := entryOfOps(tiers.Op{Kind: OpRaiseCounter, Path: "/q", Version: highCounter})
 	refused.Batches[0].Txns[0].Caller = nil
 	d := tr.Discard()
 	d.Add(refused)

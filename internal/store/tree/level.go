@@ -32,7 +32,7 @@ const (
 	// Level5 lets a new cluster start its zxids from the clock; see Entry.FirstZxid. It also
 	// makes Tree.Reap keep directories that hold a grant, and restricts the health reports on a
 	// rollout that creates a protected znode. It adds the Terminate command and the operation
-	// seqgap.OpRaise, and keeps the name of a digest login without a password out of histories.
+	// OpRaiseCounter, and keeps the name of a digest login without a password out of histories.
 	Level5 Level = 5
 	// Level6 lets a setData replace the TTL of a TTL znode; see tiers.Op.TTL. It also keeps a
 	// history from starting at a negative version, and a restore from advancing the negative

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/rulepath"
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -33,7 +32,7 @@ func TestPrivilegedRequestsRequireSuperUser(t *testing.T) {
 	}
 	const limits, quota = controlDir + "limits", quotaRoot + "/locked"
 	raise := func(path string) tiers.Op {
-		return tiers.Op{Kind: seqgap.OpRaise, Path: path, Version: 900}
+		return tiers.Op{Kind: OpRaiseCounter, Path: path, Version: 900}
 	}
 	ephemeralRule := put(rulepath.Of("/open"), "")
 	ephemeralRule.Mode = tiers.Ephemeral
@@ -90,7 +89,7 @@ func TestPrivilegedRequestsRequireSuperUser(t *testing.T) {
 
 func TestRaiseCounterRejectsMissingAndEphemeralZnodes(t *testing.T) {
 	for path, want := range map[string]error{"/missing": tiers.ErrNoNode, "/lock": tiers.ErrEphemeral} {
-		raise := tiers.Op{Kind: seqgap.OpRaise, Path: path, Version: 900}
+		raise := tiers.Op{Kind: OpRaiseCounter, Path: path, Version: 900}
 		err := newLockHolder(t, Level5).submitAs([]tiers.Identity{identity("super", "")}, raise)
 		if !errors.Is(err, want) {
 			t.Errorf("raise the counter of %s = %v, want %v", path, err, want)

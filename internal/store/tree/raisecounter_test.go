@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,7 +13,7 @@ func TestRaiseCounterRequiresLevelAndSuperUserAndNeverLowers(t *testing.T) {
 	d.must(0, createOp("/q", tiers.Persistent))
 	raise := func(caller tiers.Identity, to int32, more ...tiers.Op) error {
 		d.n++
-		ops := append([]tiers.Op{{Kind: seqgap.OpRaise, Path: "/q", Version: to}}, more...)
+		ops := append([]tiers.Op{{Kind: OpRaiseCounter, Path: "/q", Version: to}}, more...)
 		_, err := d.Apply(1, testOrigin, d.n, &tiers.Txn{Caller: []tiers.Identity{caller}, Ops: ops})
 		return err
 	}

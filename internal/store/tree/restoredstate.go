@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/seqgap"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,12 +23,11 @@ import (
 // skips past the values used after the previous one. The zxid rule above applies only to a running
 // cluster at FirstLevel; see restoredZxid for all other cases.
 const (
-	zxidEpoch      = 1 << 32
-	perMilli       = 1000
-	centuryMS      = 100 * 365 * 24 * 3600 * 1000
-	minSequenceGap = seqgap.Min
-	minMemberGap   = 16
-	maxMemberGap   = 1024
+	zxidEpoch    = 1 << 32
+	perMilli     = 1000
+	centuryMS    = 100 * 365 * 24 * 3600 * 1000
+	minMemberGap = 16
+	maxMemberGap = 1024
 )
 
 // counterGap computes how far counters skip ahead after a restore. ms is the time in milliseconds
@@ -43,7 +41,7 @@ func (l counterGap) zxid(from tiers.Zxid) tiers.Zxid {
 	return tiers.Zxid((z + zxidEpoch - 1) / zxidEpoch * zxidEpoch)
 }
 
-func (l counterGap) creates(from int32) int32 { return seqgap.Skip(from, l.ms, 0) }
+func (l counterGap) creates(from int32) int32 { return RestoredCounter(from, l.ms, 0) }
 
 func (l counterGap) member(from uint32) uint32 {
 	more := min(minMemberGap+uint32(l.ms/3_600_000), maxMemberGap)
