@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/delayed"
 )
 
 // Pending is a future for the result of [Tier.Submit] or [Tier.Follow]. It completes exactly once.
@@ -36,17 +37,10 @@ func Completed(r Receipt, err error) *Pending {
 // implementations.
 func NewPending(w WriteID) *Pending { return &Pending{write: w} }
 
-// queuedTxn is a handle to a transaction that throttling holds, or held, in a queue on its member.
-// The tier stores the handle in the transaction's Place.Order.
-type queuedTxn interface {
-	WriteID() WriteID          // returns the transaction's ID, or zero while it is queued
-	Withdraw(cause error) bool // rejects the transaction if it is still queued, so it never applies
-}
-
 // Write returns the ID of the transaction, or zero if it has none yet. See [WriteID].
 func (p *Pending) Write() WriteID {
 	if p.write == (WriteID{}) {
-		if h, ok := p.Place().Order.(queuedTxn); ok {
+		if h, ok := p.Place().Order.(delayed.Txn[WriteID]); ok {
 			return h.WriteID()
 		}
 	}
@@ -56,14 +50,14 @@ func (p *Pending) Write() WriteID {
 // withdraw cancels a transaction whose caller has stopped waiting, provided that it is still queued
 // on its member. It reports whether the transaction was canceled.
 func (p *Pending) withdraw(cause error) bool {
-	h, ok := p.Place().Order.(queuedTxn)
+	h, ok := p.Place().Order.(delayed.Txn[WriteID])
 	return ok && h.Withdraw(cause)
 }
 
 // Unknown returns the *[UnknownOutcomeError] to report when a caller stops waiting for p. The error
 // includes the transaction's ID.
 func (p *Pending) Unknown(cause error) error {
-	if w, ok := p.Place().Order.(interface{ Flush() }); ok {
+	if w, ok := p.Place().Order.(delayed.Flusher); ok {
 		w.Flush() // a write that is still being prechecked has no ID yet
 	}
 	return &UnknownOutcomeError{Cause: cause, Write: p.Write()}

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/delayed"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
@@ -238,6 +239,8 @@ type StartingError struct {
 	tier *entryTier
 	op   *tiers.Op
 }
+
+var _ delayed.StartError = (*StartingError)(nil)
 
 func (e *StartingError) Unwrap() error { return e.error }
 

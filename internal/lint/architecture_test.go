@@ -20,7 +20,7 @@ type layer struct {
 
 // layers applies to production code. ARCHITECTURE.md describes the same layers.
 var layers = []layer{
-	{name: "interfaces", packages: []string{"tiers!", "traffic!", "internal/ctxerr"}},
+	{name: "interfaces", packages: []string{"tiers!", "traffic!", "internal/ctxerr", "internal/delayed"}},
 	{
 		name:     "shared",
 		packages: []string{"internal"},

@@ -15,6 +15,11 @@ type Host struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
+// HostTier is a tier that the [Interceptor] of a simulated machine has wrapped.
+type HostTier interface {
+	SimulatedHost() *Host
+}
+
 // HostOf returns the simulated machine whose [Interceptor] has wrapped t, or nil if there is none.
 //
 // Recipes receive only a tier, which the node and the application may have wrapped again, as with
@@ -22,7 +27,7 @@ type Host struct {
 // know about simulations.
 func HostOf(t tiers.Tier) *Host {
 	for t != nil {
-		if simulated, ok := t.(interface{ SimulatedHost() *Host }); ok {
+		if simulated, ok := t.(HostTier); ok {
 			return simulated.SimulatedHost()
 		}
 		wrapper := reflect.Indirect(reflect.ValueOf(t))

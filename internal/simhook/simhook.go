@@ -31,10 +31,15 @@ func Sessions(network any, table tiers.SafeSessions) tiers.SafeSessions {
 	return table
 }
 
+// LogSizer is implemented by a simulated network that selects the size of the Raft log's segments.
+type LogSizer interface {
+	SimulatedLogSegmentSize() int
+}
+
 // LogSegmentSize returns the size in bytes that a simulated network selects for the segments of the
 // Raft log, or 0 for the default.
 func LogSegmentSize(network any) int {
-	if n, ok := network.(interface{ SimulatedLogSegmentSize() int }); ok {
+	if n, ok := network.(LogSizer); ok {
 		return n.SimulatedLogSegmentSize()
 	}
 	return 0

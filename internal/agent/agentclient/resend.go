@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/delayed"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,6 +22,8 @@ func (d *dispatcher) callOf(p *tiers.Pending) *call {
 	}
 	return nil
 }
+
+var _ delayed.Txn[tiers.WriteID] = (*call)(nil)
 
 // Withdraw is called through the tiers.Place of x when its caller stops waiting. It returns false,
 // because a member may already have received x, so the outcome is unknown.

@@ -59,7 +59,9 @@ type lossyTier struct {
 	machine *Machine
 }
 
-// SimulatedHost serves simhook.HostOf.
+var _ simhook.HostTier = (*lossyTier)(nil)
+
+// SimulatedHost implements simhook.HostTier.
 func (t *lossyTier) SimulatedHost() *simhook.Host {
 	ip, _ := netip.ParseAddr(t.machine.IP) // simulated machines have valid addresses
 	return &simhook.Host{IP: ip, Dial: t.machine.Dial}

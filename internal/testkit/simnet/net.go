@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
@@ -302,6 +303,11 @@ type host struct {
 	n  *Net
 	ip string
 }
+
+var (
+	_ simhook.LogSizer = host{}
+	_ simhook.Disk     = host{}
+)
 
 // SimulatedLogSegmentSize selects small segments for the Raft log; see simhook.LogSegmentSize.
 // Allocating and scanning full-size ones would take a quarter of a short simulation's CPU time.

@@ -60,9 +60,16 @@ func NewSessions(t tiers.Tier, minTimeout, maxTimeout time.Duration) *Sessions {
 	return s
 }
 
+// endReporter is a tier that ends sessions by itself, and reports each of them.
+type endReporter interface {
+	OnSessionEnd(f func(tiers.SessionID))
+}
+
+var _ endReporter = (*Tier)(nil)
+
 // watchEnds removes sessions that the tier ends by itself, if the tier reports them.
 func (s *Sessions) watchEnds(t tiers.Tier) {
-	if t, ok := t.(interface{ OnSessionEnd(func(tiers.SessionID)) }); ok {
+	if t, ok := t.(endReporter); ok {
 		// The callback runs while the tree is being modified, so notify the session's client from
 		// another goroutine.
 		t.OnSessionEnd(func(id tiers.SessionID) {

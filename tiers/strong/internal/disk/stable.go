@@ -26,6 +26,8 @@ type voteSetter interface {
 	SetVote(term uint64, candidate []byte) error
 }
 
+var _ voteSetter = storage.BoltStable{}
+
 // IsNotFound reports whether err is a stable store's error for a missing key. Raft's stores share
 // the message but no sentinel.
 func IsNotFound(err error) bool { return err != nil && err.Error() == "not found" }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/delayed"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -406,6 +407,11 @@ type heldCall struct {
 	run    func() *tiers.Pending            // nil once the call is no longer waiting
 	refuse func(cause error) *tiers.Pending // like run, but always nil for a read
 }
+
+var (
+	_ delayed.Txn[tiers.WriteID] = (*heldCall)(nil)
+	_ Deferred                   = (*heldCall)(nil)
+)
 
 // forward arranges for the caller of a delayed request to receive its result, now that the request
 // has been submitted.
