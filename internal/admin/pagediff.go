@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/linediff"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 const (
@@ -21,20 +21,19 @@ const (
 // previewEdit serves POST /page/diff?split=N, so that the console shows the same diff before a
 // write as the history does afterward. The body has N bytes of the old text, and then the new text.
 func previewEdit(w http.ResponseWriter, r *http.Request) {
-	var body strings.Builder
-	if _, err := io.Copy(&body, http.MaxBytesReader(w, r.Body, maxPreviewBytes)); err != nil {
+	texts, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPreviewBytes))
+	if err != nil {
 		httpjson.Error(w,
 			httpjson.BadRequest("read the texts to compare, of up to %d bytes: %w", maxPreviewBytes, err))
 		return
 	}
-	texts := body.String()
 	split, err := strconv.Atoi(r.URL.Query().Get("split"))
 	if err != nil || split < 0 || split > len(texts) {
 		httpjson.Text(w, http.StatusBadRequest, "the split parameter must be the old text's size in bytes")
 		return
 	}
 
-	diff := linediff.Unified("old", "new", texts[:split], texts[split:])
+	diff := document.Diff("old", "new", texts[:split], texts[split:])
 	lines := strings.SplitAfterN(diff, "\n", maxPreviewLines+1)
 	if rest := &lines[len(lines)-1]; *rest != "" {
 		*rest = fmt.Sprintf("@ lines not shown: %d\n", strings.Count(*rest, "\n"))

@@ -1,4 +1,4 @@
-// Package document parses, decodes and edits configuration documents.
+// Package document parses, decodes, edits and compares configuration documents.
 //
 // Every format is parsed into the same tree of [Node] values. Validation rules, typed bindings,
 // templates and release files all read that tree, so they agree on what a document contains.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/linediff"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 // errWorldReadable fails the pass, because tightening the mode could lock out a service that runs
@@ -160,7 +160,7 @@ func (c *change) diff() string {
 	if c.desired.largePath == "" && size <= maxRenderedSize {
 		old, err := os.ReadFile(name)
 		if err == nil && !slices.Contains(old, 0) && !slices.Contains(c.desired.data, 0) {
-			if d := linediff.Unified(name, c.File, string(old), string(c.desired.data)); d != "" {
+			if d := document.Diff(name, c.File, old, c.desired.data); d != "" {
 				return d
 			}
 		}

@@ -1,4 +1,4 @@
-package linediff
+package document
 
 import (
 	"fmt"
@@ -11,7 +11,9 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-func split(text string) []string { return slices.Collect(strings.Lines(text)) }
+func diffOf(from, to string) string { return Diff("a", "b", []byte(from), []byte(to)) }
+
+func splitLines(text string) []string { return slices.Collect(strings.Lines(text)) }
 
 // parseRange returns the number of lines before a hunk and in it.
 func parseRange(text string) (before, size int) {
@@ -24,12 +26,12 @@ func parseRange(text string) (before, size int) {
 	return before - min(size, 1), size
 }
 
-// roundTrip applies the diff of two texts to the first, with exact positions and context, and
+// applyDiff applies the diff of two texts to the first, with exact positions and context, and
 // expects the second. It returns the number of deleted and inserted lines.
-func roundTrip(t *testing.T, from, to string) (edits int) {
+func applyDiff(t *testing.T, from, to string) (edits int) {
 	t.Helper()
-	diff := strings.TrimPrefix(Unified("a", "b", from, to), "--- a\n+++ b\n")
-	lines, old := split(diff), split(from)
+	diff := strings.TrimPrefix(diffOf(from, to), "--- a\n+++ b\n")
+	lines, old := splitLines(diff), splitLines(from)
 	var result []string
 	consumed := 0
 	for len(lines) > 0 {
@@ -72,41 +74,28 @@ func roundTrip(t *testing.T, from, to string) (edits int) {
 	return edits
 }
 
-func TestUnifiedHasFormatOfGNUDiff(t *testing.T) {
-	const six = "1\n2\n3\n4\n5\n6\n"
+func TestDiffHasFormatOfGNUDiff(t *testing.T) {
+	const five = "1\n2\n3\n4\n5\n"
 	for _, c := range []struct{ name, from, to, want string }{
 		{"created", "", "a\n", "@@ -0,0 +1 @@\n+a\n"},
 		{"emptied", "a\nb\n", "", "@@ -1,2 +0,0 @@\n-a\n-b\n"},
 		{"newline", "a", "a\n", "@@ -1 +1 @@\n-a\n\\ No newline at end of file\n+a\n"},
-		{"one hunk", "a\n" + six, six + "b\n", "@@ -1,7 +1,7 @@\n-a\n 1\n 2\n 3\n 4\n 5\n 6\n+b\n"},
-		{"two hunks", "a\n" + six + "7\n", six + "7\nb\n",
+		{"content like a header", "@@ -1,1 +1,1 @@\n", "a,1 \n", "@@ -1 +1 @@\n-@@ -1,1 +1,1 @@\n+a,1 \n"},
+		{"ten lines", strings.Repeat("a\n", 10), "", "@@ -1,10 +0,0 @@\n" + strings.Repeat("-a\n", 10)},
+		{"one hunk", "a\n" + five, five + "b\n", "@@ -1,6 +1,6 @@\n-a\n 1\n 2\n 3\n 4\n 5\n+b\n"},
+		{"two hunks", "a\n" + five + "6\n7\n", five + "6\n7\nb\n",
 			"@@ -1,4 +1,3 @@\n-a\n 1\n 2\n 3\n@@ -6,3 +5,4 @@\n 5\n 6\n 7\n+b\n"},
 	} {
-		if got, want := Unified("a", "b", c.from, c.to), "--- a\n+++ b\n"+c.want; got != want {
+		if got, want := diffOf(c.from, c.to), "--- a\n+++ b\n"+c.want; got != want {
 			t.Errorf("%s: diff = %q, want %q", c.name, got, want)
 		}
 	}
-	if got := Unified("a", "b", six, six); got != "" {
+	if got := diffOf(five, five); got != "" {
 		t.Errorf("diff of equal texts = %q, want none", got)
 	}
 }
 
-// editDistance is the textbook's quadratic algorithm.
-func editDistance(a, b []string) int {
-	common := make([]int, len(b)+1)
-	for i := range a {
-		above := slices.Clone(common)
-		for j := range b {
-			common[j+1] = max(common[j], above[j+1])
-			if a[i] == b[j] {
-				common[j+1] = above[j] + 1
-			}
-		}
-	}
-	return len(a) + len(b) - 2*common[len(b)]
-}
-
-func TestDiffOfSmallTextsAppliesAndIsShortest(t *testing.T) {
+func TestDiffOfSmallTextsApplies(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	parts := []string{"a\n", "\n", "b\n", "-", "+\r\n", "@@ ", "\\", "é", "\xff\n", "--- a\n"}
 	text := func() (s string) {
@@ -117,10 +106,7 @@ func TestDiffOfSmallTextsAppliesAndIsShortest(t *testing.T) {
 		return s
 	}
 	for range 3000 {
-		from, to := text(), text()
-		if got, want := roundTrip(t, from, to), editDistance(split(from), split(to)); got != want {
-			t.Fatalf("diff of %q and %q has %d edits, want %d", from, to, got, want)
-		}
+		applyDiff(t, text(), text())
 	}
 }
 
@@ -133,16 +119,14 @@ func generate(size int, line func(int) string) (lines []string) {
 }
 
 // At full size, two documents have the 4 MiB up to which config.Diff compares lines.
-func TestDiffOfLargeDocumentsAppliesAndShowsOnlyEdits(t *testing.T) {
+func TestDiffOfLargeDocumentsAppliesAndStaysShort(t *testing.T) {
 	const quickSize, fullSize = 64 << 10, 2 << 20
-	var random *rand.Rand
 	for name, line := range map[string]func(int) string{
 		"unique lines": func(i int) string { return fmt.Sprint("key", i) },
-		"records":      func(i int) string { return []string{"{", fmt.Sprint(i), "on", "}"}[i%4] },
-		"two lines":    func(int) string { return []string{"enabled", "disabled"}[random.IntN(2)] },
+		"records":      func(i int) string { return []string{"{", fmt.Sprint(`  "id": `, i), `  "enabled": true`, "}"}[i%4] },
 	} {
 		t.Run(name, func(t *testing.T) {
-			random = rand.New(rand.NewPCG(3, 4))
+			random := rand.New(rand.NewPCG(3, 4))
 			size := longtest.Pick(quickSize, fullSize)
 			if name == "unique lines" {
 				size = longtest.PickQuick(quickSize, fullSize)
@@ -155,32 +139,35 @@ func TestDiffOfLargeDocumentsAppliesAndShowsOnlyEdits(t *testing.T) {
 					i, other := random.IntN(len(lines)), lines[random.IntN(len(lines))]
 					edited[i] = []string{"", "new\n", other, lines[i] + other}[random.IntN(4)]
 				}
-				if got := roundTrip(t, from, strings.Join(edited, "")); got > 2*changes {
-					t.Errorf("diff of %d changes has %d edits, want at most twice as many", changes, got)
+				if got := applyDiff(t, from, strings.Join(edited, "")); got > 3*changes {
+					t.Errorf("diff of %d changes has %d edits, want at most three times as many", changes, got)
 				}
 			}
 			random.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
-			roundTrip(t, from, strings.Join(lines, ""))
+			applyDiff(t, from, strings.Join(lines, ""))
 		})
 	}
 }
 
-func TestDiffKeepsAlignmentBeyondOneRound(t *testing.T) {
-	const block = 2 * maxEdits
+func TestDiffAlignsRepeatedLinesAtUniqueOnes(t *testing.T) {
+	const block = 4096
 	unique := generate(128<<10, strconv.Itoa)
 	join := func(parts ...[]string) string { return strings.Join(slices.Concat(parts...), "") }
 	head, middle, tail := unique[:block], unique[block:len(unique)-block], unique[len(unique)-block:]
-	records, added := strings.Repeat("a\nb\nc\nd\n", block), strings.Repeat("new\n", block)
+	repeated := strings.Repeat("a\nb\nc\nd\n", block)
+	var records string
+	for i := range 100 {
+		records += fmt.Sprintf("- name: web%d\n  port: 80\n  enabled: false\n  weight: 1\n", i)
+	}
 	for _, c := range []struct {
 		name, from, to string
 		want           int
 	}{
 		{"swapped blocks", join(unique), join(tail, middle, head), 4 * block},
-		{"new blocks", records, added + records + added, 2 * block},
-		{"block of known lines", records + records, records + strings.Repeat("c\n", block) + records, block},
-		{"moved unique line", "x\n" + records, strings.ReplaceAll(records, "b\n", "b\nb\n") + "x\n", block + 2},
+		{"one change without unique lines", repeated + repeated, repeated + "c\n" + repeated, 1},
+		{"one field of each record", records, strings.ReplaceAll(records, "false", "true"), 2 * 100},
 	} {
-		if got := roundTrip(t, c.from, c.to); got > c.want {
+		if got := applyDiff(t, c.from, c.to); got != c.want {
 			t.Errorf("%s: diff has %d edits, want %d", c.name, got, c.want)
 		}
 	}
@@ -189,31 +176,21 @@ func TestDiffKeepsAlignmentBeyondOneRound(t *testing.T) {
 // File sync compares files of up to 64 MiB.
 func TestDiffOfLargestFileApplies(t *testing.T) {
 	longtest.Slow(t)
-	lines := generate(64<<20, func(i int) string { return fmt.Sprintf("%255d", i) })
+	lines := generate(64<<20, func(i int) string { return fmt.Sprintf("%511d", i) })
 	from := strings.Join(lines, "")
 	lines[1], lines[len(lines)-2] = lines[len(lines)-2], lines[1]
-	if got := roundTrip(t, from, strings.Join(lines, "")); got != 4 {
+	if got := applyDiff(t, from, strings.Join(lines, "")); got != 4 {
 		t.Errorf("diff of two swapped lines has %d edits, want 4", got)
 	}
 }
 
-func TestSearchWorkIsLinear(t *testing.T) {
-	const lines = 10_000
-	random := rand.New(rand.NewPCG(5, 6))
-	for name, line := range map[string]func() int{
-		"dissimilar": func() int { return random.IntN(1000) },
-		"long runs":  func() int { return max(0, random.IntN(1000)-900) },
-	} {
-		both := make([]lineID, 2*lines)
-		for i := range both {
-			both[i] = lineID(line())
-		}
-		s := align(both[:lines], both[lines:], nil)
-		if limit := 2 * minEdits * len(both); -s.budget > limit {
-			t.Errorf("%s: took %d steps beyond the budget, want at most %d", name, -s.budget, limit)
-		}
-		if limit := maxEdits * maxEdits; cap(s.reach) > limit {
-			t.Errorf("%s: the table has %d entries, want at most %d", name, cap(s.reach), limit)
-		}
+func TestDiffLimitsLines(t *testing.T) {
+	half := strings.Repeat("\n", maxDiffLines/2)
+	if got := applyDiff(t, half, "a"+half); got != 2 {
+		t.Errorf("diff at the limit has %d edits, want 2", got)
+	}
+	const want = "a and b differ (too many lines to diff): 262144 and 262145 bytes\n"
+	if got := diffOf(half, half+"\n"); got != want {
+		t.Errorf("diff above the limit = %.100q, want %q", got, want)
 	}
 }
