@@ -84,7 +84,7 @@ type Client struct {
 	splitReads   splitter
 	splitWrites  splitter
 	observedAddr atomic.Pointer[netip.Addr]
-	newestCached atomic.Pointer[func(uint64) tiers.Zxid] // see watch.Stream.AvoidStale
+	newestCached atomic.Pointer[func(uint64) tiers.Zxid] // see Client.AvoidStale
 	// rejectedAt is the result of Zxid when a member without a quorum last rejected a read, or nil;
 	// see recordRejection.
 	rejectedAt atomic.Pointer[tiers.Zxid]

@@ -8,7 +8,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,17 +22,33 @@ const (
 	quorumPollInterval = 100 * time.Millisecond
 )
 
+// Connectivity is the state of an agent's connection, which determines the reads that its cache may
+// serve. See docs/internals/agents.md.
+type Connectivity string
+
+const (
+	// Online means that a member is connected, or was a moment ago. Cache misses wait for it.
+	Online Connectivity = "online"
+	// FailingOver means that the agent is searching for a member or recovering on one. The cache
+	// serves every session whose position it has reached, and defers new watches.
+	FailingOver Connectivity = "failing over"
+	// Offline means that the search has found no member with a quorum. The cache serves all
+	// readers except lock holders, even if it lacks a change that they have seen. Otherwise one lost
+	// batch would make it unreadable for the whole outage.
+	Offline Connectivity = "offline"
+)
+
 // connectivity returns the state of the connection. Callers hold mu.
-func (d *dispatcher) connectivity() watch.Connectivity {
+func (d *dispatcher) connectivity() Connectivity {
 	switch {
 	case d.link != nil:
-		return watch.Online
+		return Online
 	case d.refused != nil, !d.foundQuorum && !d.offlineAt.IsZero() && !time.Now().Before(d.offlineAt):
-		return watch.Offline
+		return Offline
 	case d.relay != nil, time.Since(d.lostAt) >= failoverGrace:
-		return watch.FailingOver
+		return FailingOver
 	}
-	return watch.Online
+	return Online
 }
 
 // beginSearch starts the time within which a member must respond, after a connection or a recovery
@@ -59,7 +74,7 @@ func (d *dispatcher) restartSearchTimeout() {
 func (d *dispatcher) recordQuorum(has bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.foundQuorum = has && d.connectivity() != watch.Offline
+	d.foundQuorum = has && d.connectivity() != Offline
 }
 
 // beginRecovery records that the client has connected to a member, which does not take requests
@@ -73,7 +88,7 @@ func (d *dispatcher) beginRecovery(l *protocol.Link, w *protocol.Welcome) {
 }
 
 // recordRejection checks whether the member's response to q shows that its replica is not usable;
-// see watch.Stream.ReplicaUnavailable.
+// see Client.ReplicaUnavailable.
 func (c *Client) recordRejection(q *protocol.Query, v *tiers.View, err error) {
 	if err == nil && len(v.Parts) > 0 {
 		err = v.Parts[0].Err // the parts of one tree fail together

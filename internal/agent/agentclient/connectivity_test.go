@@ -6,28 +6,27 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Each case lists what happens after the loss of a connection.
 func TestConnectivityTransitions(t *testing.T) {
-	for steps, want := range map[string]watch.Connectivity{
-		"":                        watch.Online,
-		"grace":                   watch.FailingOver,
-		"wait":                    watch.Offline,
-		"quorum wait wait":        watch.FailingOver,
-		"no-quorum wait":          watch.Offline,
-		"quorum wait no-quorum":   watch.Offline,
-		"quorum wait lost":        watch.FailingOver,
-		"quorum wait lost wait":   watch.Offline,
-		"wait quorum":             watch.Offline,
-		"wait quorum lost":        watch.Offline,
-		"wait no-quorum restored": watch.FailingOver,
-		"wait restored lost wait": watch.Offline,
-		"wait restored wait":      watch.Offline,
-		"restored quorum wait":    watch.FailingOver,
-		"quorum failover-timeout": watch.Offline,
+	for steps, want := range map[string]Connectivity{
+		"":                        Online,
+		"grace":                   FailingOver,
+		"wait":                    Offline,
+		"quorum wait wait":        FailingOver,
+		"no-quorum wait":          Offline,
+		"quorum wait no-quorum":   Offline,
+		"quorum wait lost":        FailingOver,
+		"quorum wait lost wait":   Offline,
+		"wait quorum":             Offline,
+		"wait quorum lost":        Offline,
+		"wait no-quorum restored": FailingOver,
+		"wait restored lost wait": Offline,
+		"wait restored wait":      Offline,
+		"restored quorum wait":    FailingOver,
+		"quorum failover-timeout": Offline,
 	} {
 		faketime.Test(t, func(t *testing.T) {
 			c := &Client{ctx: t.Context()}
@@ -47,7 +46,7 @@ func TestConnectivityTransitions(t *testing.T) {
 			for step := range strings.FieldsSeq(steps) {
 				actions[step]()
 			}
-			if got := c.WatchStream().Connectivity(); got != want {
+			if got := c.Connectivity(); got != want {
 				t.Errorf("Connectivity() after %q = %s, want %s", steps, got, want)
 			}
 		})

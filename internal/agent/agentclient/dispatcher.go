@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/requestid"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -305,12 +304,12 @@ func (d *dispatcher) failAll(err error) {
 	}
 }
 
-// failSession implements watch.Stream.FailSession. It fails all of the session's requests, so that
+// failSession implements Client.FailSession. It fails all of the session's requests, so that
 // its applied writes remain a prefix of those sent.
 func (d *dispatcher) failSession(id tiers.SessionID) {
 	var calls []*call
 	d.mu.Lock()
-	if d.connectivity() == watch.Offline {
+	if d.connectivity() == Offline {
 		calls = d.withdraw(func(x *call) bool { return x.session() == id })
 	}
 	d.mu.Unlock()

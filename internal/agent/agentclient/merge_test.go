@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -54,7 +53,7 @@ func addSecondWatch(h *testCluster, c *Client, scope tiers.Scope) {
 }
 
 func restoreSecondWatch(h *testCluster, c *Client, scope tiers.Scope) {
-	c.WatchStream().Resume(watch.Resumption{
+	c.ResumeWatch(Resumption{
 		Watcher: new(eventCounter), Path: "/a", Scope: scope, Since: h.Tier.Zxid(),
 	})
 	all := c.watches.selectDeferred(func(*subscription, *baseline) bool { return true })
@@ -126,7 +125,7 @@ func TestSharedWatchReportsNoChangeThatTheCacheHasServed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ws, w := newScriptedTable(t, replicated), new(sessionCounter)
 			number := ws.arm(new(sessionCounter), tiers.ScopePersistent)
-			ws.c.WatchStream().Served(5)
+			ws.c.RecordServed(5)
 			share(ws, w)
 			if ws.change(5, number); w.Load() != 0 || w.lost != 1 {
 				t.Errorf("got %d events and %d losses, want no event and one loss", w.Load(), w.lost)

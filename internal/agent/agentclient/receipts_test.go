@@ -126,7 +126,7 @@ func TestInboxCanWaitForMemberWhileReceiptIsDelayed(t *testing.T) {
 			return <-done
 		},
 		"restoring a watch": func(x *burstTest, w eventChan) error {
-			watchStream{x.c}.Resume(watch.Resumption{
+			x.c.ResumeWatch(Resumption{
 				Watcher: w, Path: "/watched", Scope: tiers.ScopeData, Since: x.Tier.Zxid(),
 				State: watch.State{Missing: true},
 			})

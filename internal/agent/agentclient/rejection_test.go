@@ -41,11 +41,11 @@ func TestOnlyUnusableReplicaTakesConnectedAgentOffline(t *testing.T) {
 			} {
 				c.topology.setMembers(nil, !tc.hasQuorum)
 				c.recordRejection(&tc.q, new(tiers.View), tc.err)
-				if got := c.WatchStream().ReplicaUnavailable(); got != tc.want {
+				if got := c.ReplicaUnavailable(); got != tc.want {
 					t.Errorf("ReplicaUnavailable() = %t, want %t", got, tc.want)
 				}
 				end()
-				if c.WatchStream().ReplicaUnavailable() {
+				if c.ReplicaUnavailable() {
 					t.Errorf("ReplicaUnavailable() = true after %s, want false", cause)
 				}
 			}

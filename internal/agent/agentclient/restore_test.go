@@ -42,7 +42,7 @@ func TestWatchFromDiskCacheWaitsUntilMemberReplaysLog(t *testing.T) {
 		}
 		defer func() { _ = c.Close() }()
 		const cached = 20
-		c.WatchStream().Resume(watch.Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,
+		c.ResumeWatch(Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,
 			Since: cached, State: watch.State{Exists: true}})
 		h.start(0)
 		<-time.After(20 * time.Second)
@@ -65,7 +65,7 @@ func TestRestoredWatchWithOldZxidReportsNoDeletion(t *testing.T) {
 		h.apply(create("/other", tiers.Persistent))
 		since := h.Tier.Zxid()
 		h.apply(create("/a", tiers.Persistent))
-		h.client().WatchStream().Resume(watch.Resumption{Watcher: events, Path: "/a",
+		h.client().ResumeWatch(Resumption{Watcher: events, Path: "/a",
 			Scope: tiers.ScopeData, Since: since, State: watch.State{Exists: true}})
 		if ev := <-events; ev.Type != tiers.NodeDataChanged {
 			t.Errorf("got %v, want NodeDataChanged", ev.Type)
@@ -84,7 +84,7 @@ func TestDeferredWatchDoesNotRepeatEventOfPersistentWatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, w := range []tiers.Watcher{both, oneShot} {
-			c.WatchStream().Resume(watch.Resumption{Watcher: w, Path: "/a", Scope: tiers.ScopeData,
+			c.ResumeWatch(Resumption{Watcher: w, Path: "/a", Scope: tiers.ScopeData,
 				Since: h.Tier.Zxid() + 1, State: watch.State{Exists: true}})
 		}
 		<-time.After(deferredPoll / 2)
@@ -112,7 +112,7 @@ func TestMissedEventualEventFollowsEarlierPositions(t *testing.T) {
 		if err != nil {
 			t.Fatalf("read /: %v", err)
 		}
-		c.WatchStream().Resume(watch.Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,
+		c.ResumeWatch(Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,
 			State: watch.State{Missing: true}})
 		if ev := <-events; ev.Type != tiers.NodeCreated || ev.Seq <= v.Seq {
 			t.Errorf("got %v at Seq %d, want NodeCreated after %d", ev.Type, ev.Seq, v.Seq)

@@ -458,7 +458,7 @@ func (ws *watchTable) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) 
 			return err
 		}
 	}
-	watchStream{c}.Resume(watch.Resumption{
+	c.ResumeWatch(Resumption{
 		Watcher: w, Path: path, Scope: scope, Caller: q.Caller, Since: since,
 	})
 	return nil

@@ -19,7 +19,7 @@ func TestCacheWithHiddenZnodesRefusesFeedsAndWatches(t *testing.T) {
 		s := newRecordedTree(t)
 		web, db := tiers.Identity{Scheme: "x509", ID: "CN=web"},
 			tiers.Identity{Scheme: "x509", ID: "CN=db"}
-		m := New(Config{Source: s.tree, Caller: []tiers.Identity{web}})
+		m := New(feedsOf(s.tree, web), Options{})
 		defer m.Close()
 		createFor := func(path string, owner tiers.Identity) {
 			t.Helper()
@@ -94,23 +94,23 @@ func TestReadWithoutCallerUsesCacheIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, own := range []bool{true, false} {
-			m := New(Config{Source: s.tree, Caller: []tiers.Identity{web}, Own: own})
+			m := New(feedsOf(s.tree, web), Options{Own: own})
 			if !m.Keep("/a").Wait(t.Context()) {
 				t.Fatal("the cache did not load")
 			}
 			q := tiers.Query{Path: "/a/web", Want: tiers.WantData}
-			if _, ok, err := m.Read(&q, Need{}); ok != own || err != nil {
+			if _, ok, err := m.Read(&q); ok != own || err != nil {
 				t.Errorf("Own = %v: Read() = hit %v, %v; want a hit only with Own", own, ok, err)
 			}
 			// An explicit caller does not inherit that identity.
 			q.Caller = []tiers.Identity{tiers.Anyone}
-			if v, _, err := m.Read(&q, Need{}); !errors.Is(err, tiers.ErrNoAuth) ||
+			if v, _, err := m.Read(&q); !errors.Is(err, tiers.ErrNoAuth) ||
 				v.Stat.Czxid != 0 {
 				t.Errorf("Own = %v: Read() as anyone = %+v, %v; want ErrNoAuth", own, v, err)
 			}
 			for path, want := range map[string]tiers.Want{"/a": tiers.WantData, "/a/web": tiers.WantStat} {
 				q.Path, q.Want = path, want
-				if _, _, err := m.Read(&q, Need{}); err != nil {
+				if _, _, err := m.Read(&q); err != nil {
 					t.Errorf("Own = %v: Read(%s, %v) as anyone = %v, want no error", own, path, want, err)
 				}
 			}
@@ -131,7 +131,7 @@ func TestCacheServesOnlyCallersWithReadPermission(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m := New(Config{Source: s.tree, Caller: []tiers.Identity{relay}})
+		m := New(feedsOf(s.tree, relay), Options{})
 		defer m.Close()
 		if !m.Keep("/a").Wait(t.Context()) {
 			t.Fatal("the cache did not load")
@@ -141,7 +141,7 @@ func TestCacheServesOnlyCallersWithReadPermission(t *testing.T) {
 				q := tiers.Query{
 					Path: fmt.Sprint("/a/", int(perms)), Want: want, Caller: []tiers.Identity{web},
 				}
-				_, hit, err := m.Read(&q, Need{})
+				_, hit, err := m.Read(&q)
 				if allowed := perms&tiers.PermRead != 0; hit != allowed || err != nil {
 					t.Errorf("Read(%v) with permissions %05b = hit %v, %v; want hit %v",
 						want, perms, hit, err, allowed)
@@ -159,7 +159,7 @@ func (q eventQueue) Notify(e tiers.Event) { q <- e }
 func TestCachedEventsCarryACLOfTheirZnode(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
-		m := New(Config{Source: s.tree, Caller: []tiers.Identity{{Scheme: "super"}}})
+		m := New(feedsOf(s.tree, superCaller()...), Options{})
 		defer m.Close()
 		events := make(eventQueue, 10)
 		if !m.Keep("/a").Wait(t.Context()) || !m.AddWatch("/a", tiers.ScopeRecursive, events) {
@@ -191,13 +191,13 @@ func TestCacheDoesNotListDirectoryWithHiddenChild(t *testing.T) {
 		if _, err := s.do(hidden); err != nil {
 			t.Fatal(err)
 		}
-		m := New(Config{Source: s.tree})
+		m := New(feedsOf(s.tree), Options{})
 		defer m.Close()
 		if !m.Keep("/a").Wait(t.Context()) {
 			t.Fatal("the cache did not load")
 		}
 		for _, q := range []tiers.Query{{Path: "/a", Want: tiers.WantChildren}, {Path: hidden.Path}} {
-			if v, hit, err := m.Read(&q, Need{}); hit {
+			if v, hit, err := m.Read(&q); hit {
 				t.Errorf("Read(%s) = %v, %v from the cache; want a miss", q.Path, v.Children, err)
 			}
 		}

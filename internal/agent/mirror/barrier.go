@@ -129,7 +129,7 @@ func (c *Copy) expireBarrier(f *barrier) {
 	c.mu.Lock()
 	callback, waited := f.notify, time.Since(f.at.received)
 	switch {
-	case callback == nil, c.m.offline(c.replicated):
+	case callback == nil, c.m.up.offline(c.replicated):
 	case f.onTimeout == nil && waited >= writeBarrierTimeout:
 	case waited >= readBarrierTimeout:
 		callback = f.onTimeout

@@ -16,7 +16,7 @@ func (t *Tier) read(
 		return tiers.View{}, false, nil
 	}
 	v, ok, err := t.readCurrent(q, c, seen)
-	if !ok && t.connectivity() != watch.Online && !t.loadsBeforeRestore(q, c) {
+	if !ok && !t.up.online() && !t.loadsBeforeRestore(q, c) {
 		v, ok, err = t.readFallback(q, c, seen, t.isHolder(ctx, q))
 	}
 	if !ok {
@@ -41,7 +41,7 @@ func (t *Tier) readCurrent(
 	q *tiers.Query, c *tiers.Contract, seen *mark,
 ) (v tiers.View, ok bool, err error) {
 	atMember := t.armsAtMember(q)
-	need := requirement{Need: Need{Zxid: seen.zxid, Age: c.MaxStaleness}, freshness: seen.fresh}
+	need := requirement{zxid: seen.zxid, maxAge: c.MaxStaleness, freshness: seen.fresh}
 	if atMember {
 		// The shared watch proves that the znode reflects the session's events, but not that it
 		// reaches the start of a new persistent watch.
@@ -61,7 +61,7 @@ func (t *Tier) readCurrent(
 
 // join sets the one-shot watch of a cached read by sharing one that is set on the member.
 func (t *Tier) join(q *tiers.Query, v *tiers.View, err error) bool {
-	return err == nil && t.stream != nil && watch.OneShot(q.Watch.Scope) && t.stream.Join(*q, v.Stat)
+	return err == nil && watch.OneShot(q.Watch.Scope) && t.up.JoinWatch(*q, v.Stat)
 }
 
 // position sets the position of a cached result, and records that the session has seen it. It
@@ -76,13 +76,11 @@ func (t *Tier) position(
 	var shown tiers.Zxid
 	if c.ReplicatedZxids {
 		shown = t.shownByCache(q, v, err)
-	} else if t.stream != nil {
+		t.up.RecordServed(v.Zxid)
+	} else {
 		v.Seq = max(seen.fresh.other.seq, 1)
 	}
-	if c.ReplicatedZxids && t.stream != nil {
-		t.stream.Served(v.Zxid)
-	}
-	v.Unchecked = t.stream != nil && !t.stream.Covers(v.Zxid)
+	v.Unchecked = !t.up.Covers(v.Zxid)
 	for i := range v.Parts {
 		p := &v.Parts[i].View
 		p.Zxid, p.Seq = v.Zxid, v.Seq

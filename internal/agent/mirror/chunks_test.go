@@ -30,7 +30,7 @@ func TestChunkCacheCoalescesReadsAndEvicts(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := new(slowChunkTier)
-		m := New(Config{})
+		m := New(feedsOf(nil), Options{})
 		defer m.Close()
 		var p chunkCache
 		p.init(s, 20_000, m)

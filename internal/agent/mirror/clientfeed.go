@@ -128,7 +128,7 @@ func (f *clientFeed) open(caller context.Context) error {
 		c.readers.Add(1)
 		f.copy, f.source = c, &reader{c: c, q: cached, over: make(chan struct{})}
 		return nil
-	case !t.up.Contract(f.q.Path).ReplicatedZxids:
+	case !t.up.isReplicated(f.q.Path):
 		return errUncacheable
 	}
 	if t.memberFeeds.Add(1) > maxMemberFeeds {
@@ -150,7 +150,7 @@ func feedPoll() retry.Backoff { return retry.Backoff{Min: time.Millisecond, Max:
 func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*Copy, error) {
 	t, path := f.t, f.q.Path
 	for poll := feedPoll(); ; {
-		if t.spansRoutes(path) {
+		if t.up.spansRoutes(path) {
 			return nil, errUncacheable
 		}
 		if !f.useCache || t.up.Contract(path).Linearizable {
@@ -168,7 +168,7 @@ func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*
 			return nil, nil
 		}
 		loaded := c.Wait(ctx)
-		offline := t.offline(t.up.Contract(path).ReplicatedZxids)
+		offline := t.up.offline(t.up.isReplicated(path))
 		serves, whole, visible := c.feedState(path, caller)
 		// A larger subtree can have a fault that the watched one does not share.
 		narrow := onDemand && c.path != path &&
@@ -189,10 +189,14 @@ func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*
 	}
 }
 
+// superCaller returns the identities that the cache claims for its feeds. Unless the member trusts
+// the agent, it uses the agent's own instead.
+func superCaller() []tiers.Identity { return []tiers.Identity{{Scheme: "super"}} }
+
 // cacheCaller returns the identities with which the cache checks the ACLs of a local caller.
 func (m *Mirror) cacheCaller(caller []tiers.Identity) []tiers.Identity {
 	if m.cfg.Own && !tiers.IsAnyone(caller) {
-		return m.cfg.Caller
+		return superCaller()
 	}
 	return slices.DeleteFunc(slices.Clone(caller), isRedacted)
 }
@@ -247,7 +251,7 @@ func (t *Tier) awaitKnownWrites(ctx context.Context, c *Copy) error {
 			slices.ContainsFunc(barriers, func(f *barrier) bool { return !f.done })
 		c.mu.RUnlock()
 		switch {
-		case !lags, !holder && t.offline(replicated):
+		case !lags, !holder && t.up.offline(replicated):
 			return nil
 		case c.ctx.Err() != nil:
 			return errDropped

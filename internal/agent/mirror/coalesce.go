@@ -1,9 +1,6 @@
 package mirror
 
 import (
-	"slices"
-
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,7 +17,7 @@ const (
 	// cached instead, so that further paths share a single feed.
 	coalesceAt = 64
 	// coalescedShare limits the memory for caching a whole route in place of many small subtrees.
-	// At its first load, the route may take at most Config.Room / coalescedShare bytes.
+	// At its first load, the route may take at most Options.Room / coalescedShare bytes.
 	coalescedShare = 4
 	// maxPrefetched is the number of cached subtrees above which asynchronous reads (Follow) no
 	// longer cause further subtrees to be cached.
@@ -30,12 +27,12 @@ const (
 // coalesce starts caching the whole route of path if many subtrees below that route are already
 // cached. If the route turns out to be too large, the new cache is dropped while it loads.
 func (t *Tier) coalesce(path string) {
-	if t.connectivity() != watch.Online || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
+	if !t.up.online() || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
 		return
 	}
 	for _, route := range t.up.Prefixes() {
 		if tiers.AtOrBelow(path, route) {
-			if !t.spansRoutes(route) && !tiers.AtOrBelow(tiers.PiecesPath, route) {
+			if !t.up.spansRoutes(route) && !tiers.AtOrBelow(tiers.PiecesPath, route) {
 				t.mirror.coalesce(route, path)
 			}
 			return
@@ -110,25 +107,4 @@ func (t *Tier) handleEviction(c *Copy) {
 	for _, path := range wanted {
 		t.use(path)
 	}
-}
-
-// spansRoutes reports whether another route begins below path. Members provide no change feed for
-// such a subtree.
-func (t *Tier) spansRoutes(path string) bool {
-	for _, prefix := range t.up.Prefixes() {
-		if prefix != path && tiers.AtOrBelow(prefix, path) {
-			return true
-		}
-	}
-	return false
-}
-
-// spansTrees reports whether a route of another tree begins below path.
-func (t *Tier) spansTrees(path string) bool {
-	own := t.up.Contract(path)
-	return slices.ContainsFunc(t.up.Prefixes(), func(prefix string) bool {
-		c := t.up.Contract(prefix)
-		sameTree := c.ReplicatedZxids && own.ReplicatedZxids || c.Tier == own.Tier
-		return tiers.AtOrBelow(prefix, path) && !sameTree
-	})
 }

@@ -68,7 +68,7 @@ type Copy struct {
 
 	// mismatches counts consecutive checksum mismatches with the source. Only run uses it.
 	mismatches int
-	// quarantines is the value of Mirror.quarantines before the last full reload. Only run uses it.
+	// quarantines is the value of Upstream.Quarantines before the last full reload. Only run uses it.
 	quarantines uint32
 
 	// updateMu is held by run while it applies an update, and by other goroutines that read the
@@ -150,9 +150,6 @@ func newCopy(m *Mirror, path string) *Copy {
 	return c
 }
 
-// Path returns the root of the cached subtree.
-func (c *Copy) Path() string { return c.path }
-
 // Wait blocks until the subtree has been loaded, and reports whether it can be read. It returns
 // false if the first attempt to load it fails, or if ctx is done or the Copy is dropped first.
 func (c *Copy) Wait(ctx context.Context) bool {
@@ -205,7 +202,7 @@ func (c *Copy) run() {
 	c.loadFromDisk()
 
 	trying := sync.OnceFunc(func() { close(c.tried) })
-	backoff := retry.Backoff{Jitter: c.m.cfg.Pause}
+	backoff := retry.Backoff{Jitter: c.m.cfg.Jitter}
 	for c.ctx.Err() == nil {
 		begun, delivered := time.Now(), false
 		err := c.follow(func() {
@@ -307,16 +304,16 @@ func (d *pendingUpdate) add(b *tiers.Batch, cached *acltable.Table) {
 
 // follow opens a change feed and applies its updates until it fails. It returns the cause.
 func (c *Copy) follow(tried func()) error {
-	q := tiers.FeedQuery{Path: c.path, Caller: c.m.cfg.Caller, From: c.resumeToken}
+	q := tiers.FeedQuery{Path: c.path, Caller: superCaller(), From: c.resumeToken}
 	// Positions and checksums cannot tell diverged replicas apart if their znodes have equal Stats,
 	// so request the whole subtree after a quarantine. The cache is served in the meantime.
-	quarantines := c.m.quarantines()
+	quarantines := c.m.up.Quarantines()
 	if c.provenance == foreign || c.quarantines != quarantines {
 		q.From = nil
 	} else if c.mismatches < 2 {
 		q.Have = c.digest()
 	}
-	f, err := c.m.cfg.Source.Feed(q)
+	f, err := c.m.up.Feed(q)
 	if err != nil {
 		return err
 	}
@@ -329,7 +326,7 @@ func (c *Copy) follow(tried func()) error {
 		if err != nil {
 			return err
 		}
-		if c.m.quarantines() != quarantines { // even an idle feed delivers batches
+		if c.m.up.Quarantines() != quarantines { // even an idle feed delivers batches
 			return errQuarantine
 		}
 		if d.newFeed { // after the first batch, the source's cluster is known
@@ -364,7 +361,7 @@ func (c *Copy) follow(tried func()) error {
 
 // maxUpdateBytes returns the size limit for a pending update of this subtree.
 func (c *Copy) maxUpdateBytes() int64 {
-	if c.m.cfg.Room == 0 || c.pinned.Load() {
+	if c.pinned.Load() {
 		return math.MaxInt64
 	}
 	if c.coalesced && c.version == 0 {
@@ -492,7 +489,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if c.m.hub.Any() {
 		for _, e := range c.events(own, clusterChanged) {
 			shown := c.lastChange(e.Path)
-			c.m.hub.FireAfter(e.Event, func(w tiers.Watcher) { c.m.notifying(w, shown) })
+			c.m.hub.FireAfter(e.Event, func(w tiers.Watcher) { c.m.marks.observe(sessionOf(w), shown) })
 		}
 	}
 	c.reportCorrections(own, verified, complete)

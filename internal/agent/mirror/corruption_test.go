@@ -40,7 +40,7 @@ func TestCacheRepairsItselfAfterLostChanges(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		r := rand.New(rand.NewPCG(1, 1))
-		m := New(Config{Source: &lossySource{s.tree, 3}})
+		m := New(feedsOf(&lossySource{s.tree, 3}), Options{})
 		defer m.Close()
 		o := &cacheChecker{s: s, c: m.Keep("/a")}
 		for range 200 {

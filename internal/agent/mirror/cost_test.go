@@ -43,7 +43,7 @@ type costRig struct {
 func withCostRig(t *testing.T, limit int64, f func(*costRig)) {
 	faketime.Test(t, func(t *testing.T) {
 		r := &costRig{t: t, batches: make(chan *tiers.Batch)}
-		m := New(Config{Source: r, Room: limit})
+		m := New(feedsOf(r), Options{Room: limit})
 		defer m.Close()
 		r.cache = m.Use("/a")
 		r.update(tiers.Change{Path: "/a"})
@@ -131,8 +131,8 @@ func TestCostIgnoresStoredState(t *testing.T) {
 		"multi delete": func(r *costRig, d dimension) { r.update(children(d, "/a/#", true)...) },
 		"read": func(r *costRig, _ dimension) {
 			for range costOps {
-				r.cache.m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData}, Need{})
-				r.cache.m.Read(&tiers.Query{Path: "/a", Want: tiers.WantChildren}, Need{})
+				r.cache.m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData})
+				r.cache.m.Read(&tiers.Query{Path: "/a", Want: tiers.WantChildren})
 			}
 		},
 		"relay": func(r *costRig, d dimension) {
@@ -261,7 +261,7 @@ func TestGrownSubtreesStayCachedAndExcludeNewOnes(t *testing.T) {
 		const limit = 100_000
 		tree := memtier.New(memtier.Options{})
 		defer tree.Close()
-		m := New(Config{Source: tree, Room: limit})
+		m := New(feedsOf(tree), Options{Room: limit})
 		defer m.Close()
 		paths := []string{"/a", "/b", "/c", "/d"}
 		for _, path := range paths {
@@ -317,7 +317,7 @@ func TestCacheLimitCountsACLsFromDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := New(Config{Disk: d, Room: fileSize})
+		m := New(feedsOf(nil), Options{Disk: d, Room: fileSize})
 		c := newCopy(m, "/a")
 		c.loadFromDisk()
 		m.Close()

@@ -18,7 +18,7 @@ type provenance uint8
 
 const (
 	live     provenance = iota // received from the source
-	fromDisk                   // loaded from disk; served only while Config.Cut reports true
+	fromDisk                   // loaded from disk; served only while no quorum is reachable
 	foreign                    // belongs to a different cluster or tree; never served
 )
 
@@ -32,14 +32,14 @@ var errMoved = errors.New("cached data belongs to a different cluster")
 // of the cached data, it invalidates the cache and returns errMoved, because checksums are
 // comparable only within one cluster.
 func (c *Copy) checkOrigin() (origin, error) {
-	generation := c.m.generation.Load() // read before Home, which changes first
-	is, replicated := c.m.cfg.Home(), c.m.cfg.Replicated(c.path)
+	generation := c.m.generation.Load() // read before the cluster ID, which changes first
+	is, replicated := origin{c.m.up.clusterID(), c.m.cfg.Disk.Who()}, c.m.up.isReplicated(c.path)
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
-	moved := is.Name != "" && c.origin.cluster != "" && is.Name != c.origin.cluster
+	moved := is.cluster != "" && c.origin.cluster != "" && is.cluster != c.origin.cluster
 	moved = moved || c.version > 0 && generation != c.generation
 	if !moved && replicated == c.replicated && generation == c.generation {
-		return origin{is.Name, is.Who}, nil
+		return is, nil
 	}
 	c.endFeeds()
 	c.mu.Lock()
@@ -53,10 +53,10 @@ func (c *Copy) checkOrigin() (origin, error) {
 	}
 	c.mu.Unlock()
 	if moved {
-		c.m.move(is.Name)
+		c.m.move(is.cluster)
 		return origin{}, errMoved
 	}
-	return origin{is.Name, is.Who}, nil
+	return is, nil
 }
 
 // reset invalidates every cached subtree after the agent has switched to a cluster that was
@@ -64,7 +64,7 @@ func (c *Copy) checkOrigin() (origin, error) {
 // reloaded from that cluster.
 func (m *Mirror) reset() {
 	m.generation.Add(1)
-	m.move(m.cfg.Home().Name)
+	m.move(m.up.clusterID())
 }
 
 // move records that the cache is now fed by the given cluster. If that is a different cluster than
@@ -76,10 +76,7 @@ func (m *Mirror) move(cluster string) {
 		return
 	}
 	m.cluster = cluster
-	m.shown.Store(0)
-	if m.cfg.Moved != nil {
-		m.cfg.Moved()
-	}
+	m.marks.forget()
 }
 
 // loadFromDisk fills the cache from the disk, so that the source needs to send only later changes.
@@ -117,11 +114,11 @@ func (c *Copy) loadFromDisk() {
 // unreachable, the data belongs to the expected cluster, and no enclosing subtree is already being
 // served.
 func (c *Copy) activateDiskState() {
-	if c.version > 0 || c.origin.cluster == "" || !c.m.cfg.Cut() {
+	if c.version > 0 || c.origin.cluster == "" || !c.m.up.noQuorumReachable() {
 		return
 	}
 	generation := c.m.generation.Load()
-	if now := c.m.cfg.Home().Name; now != c.origin.cluster &&
+	if now := c.m.up.clusterID(); now != c.origin.cluster &&
 		(now != "" || !c.m.cfg.Disk.Vouches(c.origin.cluster)) {
 		return
 	}
@@ -173,7 +170,7 @@ func (c *Copy) hasDiskState(ctx context.Context) bool {
 // canServe reports whether the cached data may be used for reads. The caller must hold c.mu.
 func (c *Copy) canServe() bool {
 	return c.version > 0 && c.generation == c.m.generation.Load() &&
-		(c.provenance == live || c.provenance == fromDisk && c.m.cfg.Cut())
+		(c.provenance == live || c.provenance == fromDisk && c.m.up.noQuorumReachable())
 }
 
 // stored returns what the disk cache saves for this subtree: its checksum, zxid and age and, if it

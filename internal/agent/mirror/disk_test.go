@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
@@ -46,6 +47,8 @@ func (d *flakyUpstream) Whereabouts() (string, []string) {
 
 func (d *flakyUpstream) Prefixes() []string { return []string{"/"} }
 func (d *flakyUpstream) Cut() bool          { return d.disconnected.Load() }
+
+func (d *flakyUpstream) Connectivity() agentclient.Connectivity { return connectivityOf(d) }
 
 func (d *flakyUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if d.disconnected.Load() {

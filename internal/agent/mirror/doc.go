@@ -1,8 +1,7 @@
 // Package mirror implements the in-memory cache that agents and relays use to serve reads locally.
-// It is a low-level package; applications use package agent or coord instead.
 //
 // A [Mirror] holds a set of cached subtrees, each represented by a [Copy] and kept up to date by a
-// change feed from a [tiers.Feeder]. Updates are applied atomically, so a Copy always equals its
+// change feed from its [Upstream]. Updates are applied atomically, so a Copy always equals its
 // subtree at some point in time. It does not go back in time when its source changes, except on
 // eventual routes, where the new source may be partitioned from newer writes.
 //
@@ -12,7 +11,7 @@
 // cached states in commit order. Changes that occur faster than the feed delivers them are
 // coalesced.
 //
-// [Over] puts a cache in front of a remote tree. Reads and watches on readonly and eventual routes
+// [Over] puts a cache in front of the Upstream. Reads and watches on readonly and eventual routes
 // are served from the cache, and all other requests go to the member. Either way, a session reads
 // its own writes and never observes an older state than it has already seen. Watches that must be
 // ordered across subtrees, namely one-shot watches and those of a [tiers.SessionWatcher], are set

@@ -42,9 +42,9 @@ func (c *Copy) events(steps []step, clusterChanged bool) (all []rankedEvent) {
 			e.Data = n.Data
 		}
 		if !c.replicated {
-			e.Zxid = c.m.cfg.Zxid()
+			e.Zxid = c.m.up.Zxid()
 		} else if clusterChanged { // z may stem from the previous contents
-			e.Zxid = min(z, max(c.zxid, c.m.cfg.Zxid()))
+			e.Zxid = min(z, max(c.zxid, c.m.up.Zxid()))
 		}
 		all = append(all, e)
 	}
@@ -95,7 +95,7 @@ func isQuotaUsage(path string) bool {
 // member sends events for their repair. Unless the subtree was and is complete, a znode may also
 // appear or disappear because of an ACL. The caller must hold c.mu.
 func (c *Copy) reportCorrections(steps []step, verified tiers.Zxid, complete bool) {
-	if c.m.corrected == nil || verified == 0 || c.nodes[c.path] == nil {
+	if verified == 0 || c.nodes[c.path] == nil {
 		return
 	}
 	var suspect []step
@@ -109,7 +109,7 @@ func (c *Copy) reportCorrections(steps []step, verified tiers.Zxid, complete boo
 	}
 	for _, e := range c.events(suspect, false) {
 		if e.Zxid <= verified {
-			c.m.corrected(e.Event)
+			c.m.up.Correct(e.Event)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/store/watch"
@@ -33,7 +34,7 @@ func (t *Tier) readFallback(
 			return t.readFallback(one, contract, seen, holder)
 		})
 	}
-	resumes := t.stream != nil && t.armsAtMember(q)
+	resumes := t.armsAtMember(q)
 	if t.defersRestore(q, contract) {
 		t.resumeRestored(q)
 		return tiers.View{Zxid: q.Watch.Since, Armed: true, Unchecked: true}, true, missingErr(q)
@@ -52,15 +53,13 @@ func (t *Tier) readFallback(
 	if resumes && v.Armed && !t.join(q, &v, err) {
 		t.resume(q, &v, err)
 	}
-	if t.stream != nil {
-		r := &staleRead{t.mirror.clock.Now(), t.stream.Invalidator(c.path, v.Zxid)}
-		c.mu.Lock()
-		c.staleRead = r
-		outdated := c.version != state || c.ctx.Err() != nil
-		c.mu.Unlock()
-		if outdated {
-			r.invalidate()
-		}
+	r := &staleRead{t.mirror.clock.Now(), t.up.Invalidator(c.path, v.Zxid)}
+	c.mu.Lock()
+	c.staleRead = r
+	outdated := c.version != state || c.ctx.Err() != nil
+	c.mu.Unlock()
+	if outdated {
+		r.invalidate()
 	}
 	t.position(q, contract, seen, &v, err)
 	v.Unchecked = true
@@ -77,7 +76,7 @@ func (t *Tier) isHolder(ctx context.Context, q *tiers.Query) bool {
 	if tiers.AtOrBelow(q.Path, serviceSettingsPath) && q.Want != tiers.WantParts {
 		return false
 	}
-	return leasectx.HeldBy(ctx) || t.stream != nil && requestctx.IsForClient(ctx) && t.stream.HasLease(q.Session)
+	return leasectx.HeldBy(ctx) || requestctx.IsForClient(ctx) && t.up.HasLease(q.Session)
 }
 
 // fallbackNeed returns how recent the cache must be to serve a read that no member can.
@@ -86,35 +85,35 @@ func (t *Tier) isHolder(ctx context.Context, q *tiers.Query) bool {
 // An offline agent disregards marks and barriers, except for a lock holder. Its mark includes the
 // grant of the lock, and so every write of the previous holders.
 func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark, holder bool) *requirement {
-	need := &requirement{Need: Need{Age: c.MaxStaleness}}
-	if holder || !t.offline(c.ReplicatedZxids) {
-		need.Zxid, need.other, need.undated = seen.zxid, seen.fresh.other, seen.fresh.undated
+	need := &requirement{maxAge: c.MaxStaleness}
+	if holder || !t.up.offline(c.ReplicatedZxids) {
+		need.zxid, need.other, need.undated = seen.zxid, seen.fresh.other, seen.fresh.undated
 		return need
 	}
 
 	need.ignoresBarriers = true
-	if t.connectivity() != watch.Offline {
+	if t.up.Connectivity() != agentclient.Offline {
 		// A server enforces a reconnecting client's zxid only if no member has confirmed it. The
 		// connected one may have, although it serves no reads.
-		need.Zxid = seen.resumed
+		need.zxid = seen.resumed
 	}
 	return need
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it.
 func (t *Tier) resume(q *tiers.Query, v *tiers.View, err error) {
-	r := watch.Resumption{
+	r := agentclient.Resumption{
 		Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller, Since: v.Zxid,
 	}
 	if q.Want != tiers.WantNothing {
 		r.State = watch.StateOf(&v.Stat, err)
 	}
-	t.stream.Resume(r)
+	t.up.ResumeWatch(r)
 }
 
 // restoresAtMember reports whether q restores a watch that a member can check by its zxid.
 func (t *Tier) restoresAtMember(q *tiers.Query, c *tiers.Contract) bool {
-	return t.stream != nil && t.armsAtMember(q) && q.Watch.Rearm && c.ReplicatedZxids
+	return t.armsAtMember(q) && q.Watch.Rearm && c.ReplicatedZxids
 }
 
 // loadsBeforeRestore reports whether q restores a watch on a subtree that loadOffline may be able
@@ -140,13 +139,13 @@ func (t *Tier) defersRestore(q *tiers.Query, c *tiers.Contract) bool {
 	if !t.restoresAtMember(q, c) {
 		return false
 	}
-	if t.offline(c.ReplicatedZxids) {
+	if t.up.offline(c.ReplicatedZxids) {
 		_, checked, _ := t.mirror.read(q, &requirement{ignoresBarriers: true}, false)
 		return !checked
 	}
 	unwatched := *q
 	unwatched.Watch = nil
-	_, readable, _ := t.mirror.read(&unwatched, &requirement{Need: Need{Zxid: q.Watch.Since}}, false)
+	_, readable, _ := t.mirror.read(&unwatched, &requirement{zxid: q.Watch.Since}, false)
 	return !readable
 }
 
@@ -154,7 +153,7 @@ func (t *Tier) defersRestore(q *tiers.Query, c *tiers.Contract) bool {
 // member.
 func (t *Tier) resumeRestored(q *tiers.Query) {
 	w := q.Watch
-	t.stream.Resume(watch.Resumption{
+	t.up.ResumeWatch(agentclient.Resumption{
 		Watcher: w.Watcher, Path: q.Path, Scope: w.Scope, Caller: q.Caller, Since: w.Since,
 		State: watch.State{Exists: !w.ExpectMissing, Missing: w.ExpectMissing},
 	})

@@ -87,7 +87,7 @@ func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
 // being sent too.
 func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	c, hs := t.mirror.Find(q.Path), &t.herds
-	if c == nil || t.stream == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
+	if c == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
 		return t.followMember(ctx, q, nil)
 	}
 

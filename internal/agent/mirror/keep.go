@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ func (m *Mirror) Keep(path string) *Copy {
 		return nil
 	}
 	c := newCopy(m, path)
-	c.pinned.Store(true) // before it starts loading, which is otherwise subject to Config.Room
+	c.pinned.Store(true) // before it starts loading, which is otherwise subject to Options.Room
 	return m.start(c)
 }
 
@@ -67,14 +68,14 @@ func (m *Mirror) split(path string, force bool) *Copy {
 // hasRoom reports whether the cache limits allow path to be cached. The caller must hold m.mu.
 func (m *Mirror) hasRoom(path string) bool {
 	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) ||
-		m.containsRoute(path) || len(path) > maxRootBytes {
+		m.up.containsRoute(path) || len(path) > maxRootBytes {
 		return false
 	}
 	delete(m.refused, path)
-	return m.cfg.Room == 0 || m.onDemandBytes() < m.cfg.Room
+	return m.onDemandBytes() < m.cfg.Room
 }
 
-// onDemandBytes returns the size of the subtrees that count toward Config.Room. The caller must hold
+// onDemandBytes returns the size of the subtrees that count toward Options.Room. The caller must hold
 // m.mu.
 func (m *Mirror) onDemandBytes() (taken int64) {
 	for _, c := range m.all {
@@ -85,14 +86,6 @@ func (m *Mirror) onDemandBytes() (taken int64) {
 	return taken
 }
 
-// containsRoute reports whether path cannot be cached because another route begins below it. The
-// implicit route of tiers.OwnPath does not count, because members serve a feed that contains it.
-func (m *Mirror) containsRoute(path string) bool {
-	return m.prefixes != nil && slices.ContainsFunc(m.prefixes(), func(prefix string) bool {
-		return prefix != path && prefix != tiers.OwnPath && tiers.AtOrBelow(prefix, path)
-	})
-}
-
 // yieldsToRoute reports whether c, whose feed has ended, must be evicted because another route
 // begins below it. delivered is set if that feed has updated c.
 //
@@ -100,14 +93,14 @@ func (m *Mirror) containsRoute(path string) bool {
 // has begun. They are then kept until a member refuses the next feed, and can supply the parts.
 func (c *Copy) yieldsToRoute(delivered bool) bool {
 	switch {
-	case !c.m.containsRoute(c.path):
+	case !c.m.up.containsRoute(c.path):
 		return false
 	case !c.isReady():
 		return c.feedless.Load()
-	case c.m.spansTrees(c.path):
+	case c.m.up.spansTrees(c.path):
 		return true
 	}
-	outage := c.m.offline(c.replicated) || c.replicated && c.m.cfg.Cut()
+	outage := c.m.up.offline(c.replicated) || c.replicated && c.m.up.noQuorumReachable()
 	return !delivered && !outage
 }
 
@@ -153,15 +146,13 @@ func (m *Mirror) evict(c *Copy) {
 	m.mu.Lock()
 	m.drop(c)
 	m.mu.Unlock()
-	if m.evicted != nil {
-		m.evicted(c)
-	}
+	m.evicted(c)
 }
 
 // evictIdleLoop periodically evicts the subtrees that have no recent reads, watches or downstream
 // feeds.
 func (m *Mirror) evictIdleLoop() {
-	every := time.NewTicker(m.cfg.Idle)
+	every := time.NewTicker(idleTime)
 	defer every.Stop()
 	for {
 		select {
@@ -170,18 +161,16 @@ func (m *Mirror) evictIdleLoop() {
 			return
 		}
 		m.mu.Lock()
-		if m.watchedUpstream != nil {
-			for _, path := range m.watchedUpstream() {
-				if c, ok := m.copies.Nearest(readPath(path)); ok {
-					c.used.Store(true)
-				}
+		for _, path := range m.up.OrderedPaths() {
+			if c, ok := m.copies.Nearest(readPath(path)); ok {
+				c.used.Store(true)
 			}
 		}
 		for _, c := range m.all {
 			if c.used.Swap(false) || c.pinned.Load() || c.readers.Load() > 0 || m.hub.Below(c.path) {
 				continue
 			}
-			if age, known := c.Fresh(); known && age > m.cfg.Idle {
+			if age, known := c.Fresh(); known && age > idleTime {
 				continue // the source seems unreachable, so the data could not be reloaded
 			}
 			if m.nested && m.isInside(c) {
@@ -218,11 +207,7 @@ func readPath(path string) string {
 func (m *Mirror) Copies() []*Copy {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	all := make([]*Copy, 0, len(m.all))
-	for _, c := range m.all {
-		all = append(all, c)
-	}
-	return all
+	return slices.Collect(maps.Values(m.all))
 }
 
 // AddWatch sets a watch in the cache. It returns false if path is not cached, or if ACLs hide part

@@ -75,7 +75,9 @@ func TestCacheDoesNotRegressOnLaggingSource(t *testing.T) {
 					do(i, create("/a"))
 					do(i, create("/a/x"))
 				}
-				m := New(Config{Source: &c, Replicated: func(string) bool { return replicated }})
+				up := feedsOf(&c)
+				up.eventual = !replicated
+				m := New(up, Options{})
 				defer m.Close()
 				x := m.Keep("/a")
 				if !x.Wait(t.Context()) {
@@ -132,7 +134,7 @@ func TestEmptyCacheDoesNotReplayEventsFromLaggingSource(t *testing.T) {
 			c.trees[i] = memtier.New(memtier.Options{})
 			defer c.trees[i].Close()
 		}
-		m := New(Config{Source: &c})
+		m := New(feedsOf(&c), Options{})
 		defer m.Close()
 		if !m.Keep("/a").Wait(t.Context()) {
 			t.Fatal("the cache did not load")
@@ -185,7 +187,7 @@ func TestNestedCacheWaitsForLaggingSource(t *testing.T) {
 		a.inner.trees = a.rest.trees
 		a.inner.active.Store(1)
 		a.inner.extraAge[1].Store(int64(time.Hour))
-		m := New(Config{Source: &a})
+		m := New(feedsOf(&a), Options{})
 		defer m.Close()
 		m.Keep("/a/b")
 		var watcher events
@@ -195,14 +197,14 @@ func TestNestedCacheWaitsForLaggingSource(t *testing.T) {
 		do(0, "/a/b/c")
 		<-time.After(time.Second)
 		q := tiers.Query{Path: "/a/b/c"}
-		if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
+		if _, ok, err := m.Read(&q); !ok || err != nil {
 			t.Errorf("Read() while the nested source lags = %v, %v; want a cache hit", ok, err)
 		}
 		do(1, "/a/b/c")
 		synctest.Wait() // a heartbeat from before the write must not be reported as fresh
 		a.inner.extraAge[1].Store(0)
 		<-time.After(time.Second)
-		if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
+		if _, ok, err := m.Read(&q); !ok || err != nil {
 			t.Errorf("Read() after the nested source caught up = %v, %v; want a cache hit", ok, err)
 		}
 		if all := watcher.take(); len(all) != 1 {
@@ -224,10 +226,9 @@ func TestNestedCacheIgnoresDiskStateOlderThanOuterCache(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			home := disk.Cluster{Name: "one", Who: "web", Members: []string{"m:1"}}
-			m = New(Config{
-				Source: source, Disk: d, Cut: up.Cut, Home: func() disk.Cluster { return home },
-			})
+			feeds := feedsOf(source)
+			feeds.cluster, feeds.cut = "one", up.Cut
+			m = New(feeds, Options{Disk: d})
 			return m, func() {
 				if m.Close(); d.Close() != nil {
 					t.Error("failed to close the disk cache")
@@ -246,7 +247,7 @@ func TestNestedCacheIgnoresDiskStateOlderThanOuterCache(t *testing.T) {
 		}
 		up.disconnected.Store(true)
 		<-time.After(3 * time.Second)
-		v, ok, err := m.Read(&tiers.Query{Path: "/a/b", Want: tiers.WantData}, Need{})
+		v, ok, err := m.Read(&tiers.Query{Path: "/a/b", Want: tiers.WantData})
 		if !ok || string(v.Data) != "new" || inner.isReady() {
 			t.Errorf("Read() = %q, %v, %v; want the new data from the outer cache", v.Data, ok, err)
 		}

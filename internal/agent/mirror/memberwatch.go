@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
@@ -16,7 +17,7 @@ import (
 // to its own subtree. Watches that need a global order are set on the member, whose connection
 // orders all events and responses. Two rules extend that order to cached reads:
 //
-//   - The cache is never ahead of the events. The feeds of a watch.Stream ensure that.
+//   - The cache is never ahead of the events. The feeds of the Upstream ensure that.
 //   - A session does not read from a cache that is behind its events. See readCurrent.
 
 // offlinePoll is how often a read that waits for a member checks whether the cache can take over.
@@ -32,16 +33,13 @@ var (
 func (t *Tier) needsMember(
 	w tiers.Watcher, path string, scope tiers.Scope, caller []tiers.Identity,
 ) bool {
-	if t.stream == nil {
-		return t.up.HasWatch(w, path, scope)
-	}
 	// A digest identity may grant access to znodes that are hidden from the agent, and so are
 	// missing from its cache.
 	isDigest := func(id tiers.Identity) bool { return id.Scheme == "digest" }
 	// Keep a watcher's watches either all in the cache or all on the member where possible, because
 	// otherwise it would be notified of a change twice.
-	return t.stream.Ordered(w) || slices.ContainsFunc(caller, isDigest) ||
-		watch.OneShot(scope) && t.mirror.WatchesOf(w) == 0 || t.up.HasWatch(w, path, scope)
+	return t.up.IsOrdered(w) || slices.ContainsFunc(caller, isDigest) ||
+		watch.OneShot(scope) && t.mirror.hub.Of(w) == 0 || t.up.HasWatch(w, path, scope)
 }
 
 // armsAtMember reports whether q has a watch that must be set on the member.
@@ -77,7 +75,7 @@ func identitiesOf(w tiers.Watcher) []tiers.Identity {
 // cached reads reflect that change. Outside the replicated tree, only a SessionWatcher orders cached
 // reads with the events of uncached znodes.
 func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
-	replicated := t.up.Contract(ev.Path).ReplicatedZxids
+	replicated := t.up.isReplicated(ev.Path)
 	if _, ok := w.(tiers.SessionWatcher); !ok {
 		if resync {
 			t.marks.requireFresh(0)
@@ -115,12 +113,12 @@ func (t *Tier) pollUntil(done <-chan struct{}, check func()) {
 // canFallBack reports whether the connection is down and q needs no member: the cache has its
 // result, or an offline agent leaves the watch that it restores to the next member.
 func (t *Tier) canFallBack(q *tiers.Query, holder bool) bool {
-	if t.connectivity() == watch.Online {
+	if t.up.online() {
 		return false
 	}
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
 	_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen, holder), false)
-	return ok || t.offline(c.ReplicatedZxids) && t.defersRestore(q, &c)
+	return ok || t.up.offline(c.ReplicatedZxids) && t.defersRestore(q, &c)
 }
 
 // forMember returns q as it is sent to the member, which must first reach the session's last zxid:
@@ -136,20 +134,20 @@ func (t *Tier) forMember(q tiers.Query) tiers.Query {
 // mayWaitInVain reports whether the cache has the result of q or may get it from a relay, and the
 // member lacks the quorum that it would need to catch up with the session's last zxid.
 func (t *Tier) mayWaitInVain(q *tiers.Query) bool {
-	if !t.noQuorumReachable() || t.connectivity() != watch.Online {
+	if !t.up.noQuorumReachable() || !t.up.online() {
 		return false
 	}
 	c := t.up.Contract(q.Path)
-	need := &requirement{Need: Need{Age: c.MaxStaleness}, ignoresBarriers: true}
+	need := &requirement{maxAge: c.MaxStaleness, ignoresBarriers: true}
 	_, cached, _ := t.mirror.read(q, need, false)
-	loadable := (cacheable(q) || isLocalSubtree(q)) && q.AtLeast == 0 && t.stream.HasRelay()
+	loadable := (cacheable(q) || isLocalSubtree(q)) && q.AtLeast == 0 && t.up.HasRelay()
 	return c.ReplicatedZxids && (cached || loadable)
 }
 
 // readUpstream reads from the member. If the cache can serve q, it fails early with ErrUnavailable
 // when the connection is lost, and does not wait for a member without a quorum to catch up.
 func (t *Tier) readUpstream(ctx context.Context, q tiers.Query, holder bool) (tiers.View, error) {
-	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
+	if t.up.Contract(q.Path).Linearizable {
 		return t.up.Read(ctx, t.forMember(q))
 	}
 	caller := ctx
@@ -197,7 +195,7 @@ func (t *Tier) followUpstream(
 	ctx context.Context, q tiers.Query, after *tiers.Pending, writes uint64, holder bool,
 ) *tiers.Pending {
 	p := t.up.Follow(ctx, t.forMember(q), after)
-	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
+	if t.up.Contract(q.Path).Linearizable {
 		return p
 	}
 	fallBack := func() {
@@ -206,9 +204,9 @@ func (t *Tier) followUpstream(
 		}
 		switch now := t.marks.of(q.Session); {
 		case (after == nil || after.Answered()) && len(now.open) == 0:
-			t.stream.Cancel(p)
+			t.up.CancelRead(p)
 		case q.Session != 0 && now.writes == writes:
-			t.stream.FailSession(q.Session)
+			t.up.FailSession(q.Session)
 		}
 	}
 	if after != nil { // a pipeline of reads must not wait for one poll each
@@ -221,10 +219,10 @@ func (t *Tier) followUpstream(
 // moveWatches moves the watches that depended on an evicted subtree to the member. It runs in the
 // subtree's goroutine, after the subtree was dropped.
 func (t *Tier) moveWatches(c *Copy) {
-	var candidates []watch.Resumption
+	var candidates []agentclient.Resumption
 	t.mirror.hub.Each(func(w tiers.Watcher, path string) {
 		if tiers.AtOrBelow(path, c.path) || tiers.AtOrBelow(c.path, path) {
-			candidates = append(candidates, watch.Resumption{Watcher: w, Path: path})
+			candidates = append(candidates, agentclient.Resumption{Watcher: w, Path: path})
 		}
 	})
 	for _, r := range candidates {
@@ -246,28 +244,11 @@ func (t *Tier) moveWatches(c *Copy) {
 	}
 }
 
-func (t *Tier) moveWatch(r watch.Resumption) {
+func (t *Tier) moveWatch(r agentclient.Resumption) {
 	t.moving.Lock()
 	defer t.moving.Unlock()
-	if !t.mirror.Unwatch(r.Watcher, r.Path, r.Scope) {
-		return
-	}
-	if t.stream != nil {
-		t.stream.Resume(r)
-		return
-	}
-	if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
-		t.mirror.log.Error(
-			"failed to set a watch on the member after its path left the agent's cache; it may miss events",
-			"path", r.Path, "err", err)
-	}
-	// This upstream does not report the changes that the watch missed while it was being moved.
-	v, err := t.up.Read(t.mirror.ctx, tiers.Query{Path: r.Path, Caller: r.Caller})
-	now := watch.StateOf(&v.Stat, err)
-	for _, what := range r.State.Missed(&now, r.Scope, 0) {
-		if !watch.OneShot(r.Scope) || t.up.Unwatch(r.Watcher, r.Path, r.Scope) {
-			r.Watcher.Notify(tiers.Event{Type: what, Path: r.Path, Zxid: v.Zxid, ACL: tiers.OpenACL})
-		}
+	if t.mirror.hub.Remove(r.Path, r.Scope, r.Watcher) {
+		t.up.ResumeWatch(r)
 	}
 }
 
@@ -275,7 +256,5 @@ func (t *Tier) moveWatch(r watch.Resumption) {
 // member. f must be quick and must not call t.
 func (t *Tier) EachDataWatch(f func(w tiers.Watcher, path string)) {
 	t.mirror.hub.EachData(f)
-	if t.stream != nil {
-		t.stream.EachData(f)
-	}
+	t.up.EachDataWatch(f)
 }

@@ -189,7 +189,7 @@ func TestWatchEventsAreDerivedFromCoalescedChanges(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		source := &gatedSource{Feeder: s.tree}
-		m := New(Config{Source: source})
+		m := New(feedsOf(source), Options{})
 		defer m.Close()
 		var w events
 		if m.AddWatch("/a", tiers.ScopeRecursive, &w) {
@@ -251,9 +251,9 @@ func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 		if _, err := s.do(secret); err != nil {
 			t.Fatal(err)
 		}
-		super := New(Config{Source: s.tree, Caller: []tiers.Identity{{Scheme: "super"}}})
+		super := New(feedsOf(s.tree, superCaller()...), Options{})
 		defer super.Close()
-		plain := New(Config{Source: super}) // cannot read bob's znode
+		plain := New(feedsOf(super), Options{}) // cannot read bob's znode
 		defer plain.Close()
 		for _, tt := range []struct {
 			m       *Mirror
@@ -281,7 +281,7 @@ func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 				t.Fatal("the cache did not load")
 			}
 			q := tiers.Query{Path: tt.path, Want: tt.want, Caller: tt.caller}
-			v, ok, err := tt.m.Read(&q, Need{})
+			v, ok, err := tt.m.Read(&q)
 			want, wantErr := s.tree.Read(t.Context(), q)
 			v.Staleness = 0
 			switch {
@@ -299,16 +299,16 @@ func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
-		m := New(Config{Source: s.tree})
+		m := New(feedsOf(s.tree), Options{})
 		defer m.Close()
 		m.Keep("/a").Wait(t.Context())
 		elsewhere, err := tiers.Do(t.Context(), s.tree, tiers.Txn{Ops: []tiers.Op{create("/b")}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Shown(elsewhere.Zxid)
+		m.up.Upstream.(*feedUpstream).seen.Store(int64(elsewhere.Zxid))
 		read := func() bool {
-			_, ok, err := m.Read(&tiers.Query{Path: "/a"}, Need{Zxid: elsewhere.Zxid})
+			_, ok, err := m.Read(&tiers.Query{Path: "/a", AtLeast: elsewhere.Zxid})
 			return ok && err == nil
 		}
 		if read() {
@@ -328,8 +328,8 @@ func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
 			t.Errorf("the write reached the cache after %v, want at most 100ms", time.Since(begun))
 		}
-		if v, ok, _ := m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData},
-			Need{Zxid: r.Zxid}); !ok || string(v.Data) != "1" {
+		if v, ok, _ := m.Read(&tiers.Query{Path: "/a", Want: tiers.WantData,
+			AtLeast: r.Zxid}); !ok || string(v.Data) != "1" {
 			t.Errorf("Read() after the write = %+v, want data 1", v)
 		}
 	})
@@ -348,7 +348,7 @@ func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
 		if _, err := s.do(set("/a/large", string(make([]byte, 10_000)))); err != nil {
 			t.Fatal(err)
 		}
-		m := New(Config{Source: s.tree, Room: 9000, Idle: time.Minute})
+		m := New(feedsOf(s.tree), Options{Room: 9000})
 		defer m.Close()
 		if m.Use("/a/large").Wait(t.Context()) {
 			t.Error("a subtree larger than the capacity was cached")
@@ -366,14 +366,14 @@ func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
 		}
 		m.AddWatch("/a/watched", tiers.ScopeData, &w)
 		for range 20 {
-			<-time.After(30 * time.Second)
-			if _, ok, err := m.Read(&tiers.Query{Path: "/a/used"}, Need{}); !ok || err != nil {
+			<-time.After(idleTime / 2)
+			if _, ok, err := m.Read(&tiers.Query{Path: "/a/used"}); !ok || err != nil {
 				t.Fatalf("Read(/a/used) = %v, %v; want a cache hit", ok, err)
 			}
 		}
 		var left []string
 		for _, c := range m.Copies() {
-			left = append(left, c.Path())
+			left = append(left, c.path)
 		}
 		if slices.Sort(left); !slices.Equal(left, []string{"/a/kept", "/a/used", "/a/watched"}) {
 			t.Errorf("cached paths = %v, want /a/kept, /a/used and /a/watched", left)
@@ -396,7 +396,7 @@ func BenchmarkRead(b *testing.B) {
 	if _, err := tiers.Do(b.Context(), tree, tiers.Txn{Ops: ops}); err != nil {
 		b.Fatal(err)
 	}
-	m := New(Config{Source: tree})
+	m := New(feedsOf(tree), Options{})
 	defer m.Close()
 	m.Keep("/services/api").Wait(b.Context())
 	for name, q := range map[string]tiers.Query{
@@ -406,7 +406,7 @@ func BenchmarkRead(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, ok, err := m.Read(&q, Need{}); !ok || err != nil {
+				if _, ok, err := m.Read(&q); !ok || err != nil {
 					b.Fatalf("Read() = %v, %v; want a cache hit", ok, err)
 				}
 			}
@@ -420,16 +420,16 @@ func TestKeepDoesNotPinEnclosingOnDemandSubtree(t *testing.T) {
 		if _, err := s.do(create("/a/kept")); err != nil {
 			t.Fatal(err)
 		}
-		m := New(Config{Source: s.tree, Idle: time.Minute})
+		m := New(feedsOf(s.tree), Options{})
 		defer m.Close()
 		if !m.Use("/a").Wait(t.Context()) || !m.Keep("/a/kept").Wait(t.Context()) {
 			t.Fatal("the cache did not load")
 		}
-		<-time.After(5 * time.Minute)
+		<-time.After(5 * idleTime)
 		if c := m.Find("/a"); c != nil {
-			t.Errorf("the idle subtree %s is still cached, want it evicted", c.Path())
+			t.Errorf("the idle subtree %s is still cached, want it evicted", c.path)
 		}
-		if _, ok, err := m.Read(&tiers.Query{Path: "/a/kept"}, Need{}); !ok || err != nil {
+		if _, ok, err := m.Read(&tiers.Query{Path: "/a/kept"}); !ok || err != nil {
 			t.Errorf("Read(/a/kept) = %v, %v; want a cache hit", ok, err)
 		}
 	})

@@ -6,23 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// homeOf describes the cluster that the upstream is connected to, for storing with the disk cache.
-func homeOf(up Upstream, d *disk.Disk) (at disk.Cluster) {
-	at.Name, at.Members = up.Whereabouts()
-	at.Who = d.Who()
-	prefixes := up.Prefixes()
-	at.Contracts = make(map[string]tiers.Contract, len(prefixes))
-	for _, prefix := range prefixes {
-		at.Contracts[prefix] = up.Contract(prefix)
-	}
-	return at
-}
 
 // Roots returns the roots of the cached subtrees that exist and can currently serve reads.
 func (t *Tier) Roots() (paths []string) {
@@ -65,35 +51,6 @@ func (m *Mirror) newestEventual(instance uint64) (z tiers.Zxid) {
 	return z
 }
 
-// connectivity returns the state that determines which reads the cache may serve.
-func (t *Tier) connectivity() watch.Connectivity {
-	switch {
-	case t.stream != nil:
-		return t.stream.Connectivity()
-	case t.up.Cut():
-		return watch.Offline
-	case t.up.FeedsOnly():
-		return watch.FailingOver
-	}
-	return watch.Online
-}
-
-// offline reports whether no source can bring the subtrees of the replicated tree, or those of
-// other trees, up to the positions that clients have seen. They are then served regardless of marks
-// and barriers, because one lost batch would otherwise make them unreadable for the whole outage.
-// Lock holders are the exception; see Tier.fallbackNeed.
-func (t *Tier) offline(replicated bool) bool {
-	return t.connectivity() == watch.Offline ||
-		replicated && t.stream != nil && t.stream.ReplicaUnavailable()
-}
-
-// noQuorumReachable reports whether the disk cache may be served. A member that has restarted
-// without a quorum can neither update the cache nor serve its reads.
-func (t *Tier) noQuorumReachable() bool {
-	r, ok := t.up.(tiers.QuorumReporter)
-	return t.up.Cut() || ok && r.Alone()
-}
-
 // mayReadOffline reports whether the cache may serve a read that failed upstream with err. That
 // includes reads that went to the member only to set a watch.
 func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
@@ -105,7 +62,7 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 		return false
 	}
 	return errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) ||
-		t.connectivity() != watch.Online || t.offline(c.ReplicatedZxids) || t.armsAtMember(q)
+		!t.up.online() || t.up.offline(c.ReplicatedZxids) || t.armsAtMember(q)
 }
 
 // readOffline serves a read from the in-memory cache, after loadOffline. It does not block.
@@ -135,7 +92,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen, false), false)
 		return ok
 	}
-	if cached() || !t.up.FeedsOnly() && !t.noQuorumReachable() {
+	if cached() || !t.up.FeedsOnly() && !t.up.noQuorumReachable() {
 		return
 	}
 	if t.onlyRelayServes(&c) && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
@@ -158,7 +115,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 // onlyRelayServes reports whether paths with the contract c can be read only by caching them from
 // the relay.
 func (t *Tier) onlyRelayServes(c *tiers.Contract) bool {
-	return t.up.FeedsOnly() || t.stream != nil && t.stream.HasRelay() && t.offline(c.ReplicatedZxids)
+	return t.up.FeedsOnly() || t.up.HasRelay() && t.up.offline(c.ReplicatedZxids)
 }
 
 // findOrLoad is like Mirror.Find, but while no quorum is reachable, it prefers a subtree on disk to
@@ -166,7 +123,7 @@ func (t *Tier) onlyRelayServes(c *tiers.Contract) bool {
 // parts.
 func (t *Tier) findOrLoad(path string) *Copy {
 	c := t.mirror.Find(path)
-	if c != nil && c.isReady() || t.disk == nil || !t.noQuorumReachable() {
+	if c != nil && c.isReady() || t.disk == nil || !t.up.noQuorumReachable() {
 		return c
 	}
 	if top, ok := t.stored(path); ok {
@@ -184,7 +141,7 @@ func (t *Tier) Memory(path string) *Copy {
 	}
 	t.coalesce(path)
 	c := t.mirror.Use(path)
-	if c != nil && c.path != path && t.connectivity() == watch.Online {
+	if c != nil && c.path != path && t.up.online() {
 		// A larger subtree cannot be served to other agents if ACLs hide part of it from this
 		// process. Try caching only path, where nothing may be hidden.
 		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -20,6 +21,8 @@ type failingUpstream struct {
 
 func (u *failingUpstream) Cut() bool       { return u.cut.Load() }
 func (u *failingUpstream) FeedsOnly() bool { return u.feedsOnly.Load() }
+
+func (u *failingUpstream) Connectivity() agentclient.Connectivity { return connectivityOf(u) }
 
 func (u *failingUpstream) Read(context.Context, tiers.Query) (tiers.View, error) {
 	return tiers.View{}, tiers.ErrUnavailable

@@ -9,7 +9,7 @@ import (
 )
 
 // ReadsParts implements [tiers.PartsReader].
-func (t *Tier) ReadsParts() bool { return tiers.ReadsParts(t.up) }
+func (t *Tier) ReadsParts() bool { return t.up.ReadsParts() }
 
 // failureOf returns the error of a read from the member. A member that cannot serve a WantParts
 // query at all reports that in each of its parts.

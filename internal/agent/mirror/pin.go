@@ -64,7 +64,7 @@ func (c *Copy) mayHoldServices() bool {
 // pin pins the paths that contain no other route, and returns the rest.
 func (t *Tier) pin(paths []string) (skipped []string) {
 	for _, path := range paths {
-		if t.mirror.containsRoute(path) {
+		if t.up.containsRoute(path) {
 			skipped = append(skipped, path)
 		} else {
 			t.mirror.Keep(path)
@@ -76,7 +76,7 @@ func (t *Tier) pin(paths []string) (skipped []string) {
 // savedWhole reports whether the disk has a valid subtree at path, and no newer part of it. That
 // happens if the feed was opened before a route was added below path, because it then continues.
 func (t *Tier) savedWhole(path string) bool {
-	if _, saved := t.disk.Latest([]string{path}); !saved || t.spansTrees(path) {
+	if _, saved := t.disk.Latest([]string{path}); !saved || t.up.spansTrees(path) {
 		return false
 	}
 	outside := func(p string) bool { return !tiers.AtOrBelow(p, path) }

@@ -52,9 +52,9 @@ func (c *Copy) isFreshAfter(t time.Time) bool { return c.fresh.After(t.Add(c.m.c
 // of the latest response, which follows all those events.
 func (c *Copy) zxidNow() tiers.Zxid {
 	if c.replicated {
-		return max(c.zxid, min(c.progress.Zxid, c.m.seenZxid()))
+		return max(c.zxid, min(c.progress.Zxid, c.m.up.Zxid()))
 	}
-	return c.m.cfg.Zxid()
+	return c.m.up.Zxid()
 }
 
 // advanceZxid raises c.zxid after an update whose latest change is last. The caller must hold c.mu.
@@ -62,7 +62,7 @@ func (c *Copy) advanceZxid(last tiers.Zxid) {
 	c.zxid = max(c.zxidNow(), last)
 	if c.progress.Zxid == 0 && c.hasReached(c.nextZxid) {
 		c.zxid = max(c.zxid, c.nextZxid.zxid)
-		c.nextZxid = positionAt(c.m.seenZxid(), 0)
+		c.nextZxid = positionAt(c.m.up.Zxid(), 0)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,7 +31,7 @@ type positionMiss struct {
 // A zxid that only an event has shown is ignored. A report would not raise zxidNow to it, and one
 // event can reach thousands of agents. The response to the read brings the position instead.
 func (c *Copy) reportPositionMiss(zxid tiers.Zxid) {
-	if c.reportDue.Load() || c.futileReports.Load() >= maxFutileReports || zxid > c.m.seenZxid() {
+	if c.reportDue.Load() || c.futileReports.Load() >= maxFutileReports || zxid > c.m.up.Zxid() {
 		return
 	}
 	select {
@@ -104,7 +103,7 @@ func (m *Mirror) refreshMissed(miss positionMiss) {
 // returns their number.
 func (t *Tier) refreshLagging() (requests int) {
 	zxid, other := t.marks.highest()
-	confirmed := t.stream == nil || zxid <= t.up.Zxid()
+	confirmed := zxid <= t.up.Zxid()
 	for _, c := range t.mirror.Copies() {
 		if c.path == serviceSettingsPath && !c.used.Load() {
 			continue // cached only for an outage, in which no reader needs their position
@@ -119,7 +118,7 @@ func (t *Tier) refreshLagging() (requests int) {
 			c.requestProgress()
 			requests++
 		}
-		if needsZxid && !confirmed && t.connectivity() == watch.Online {
+		if needsZxid && !confirmed && t.up.online() {
 			// Only an event has shown the zxid, and zxidNow needs a response.
 			t.up.Follow(t.mirror.ctx, tiers.Query{Path: c.path, Want: tiers.WantNothing}, nil)
 			confirmed = true

@@ -12,6 +12,8 @@ import (
 
 // divergedSource serves feeds from one of two replicas, and counts quarantines.
 type divergedSource struct {
+	*feedUpstream
+
 	replica     atomic.Pointer[gatedSource]
 	quarantines atomic.Uint32
 	fullLoads   atomic.Int32
@@ -37,11 +39,11 @@ func TestQuarantineReplacesDivergedData(t *testing.T) {
 			}
 			return &gatedSource{Feeder: s.tree}
 		}
-		wrong, right, source := replica("wrong"), replica("right"), new(divergedSource)
+		wrong, right, source := replica("wrong"), replica("right"), &divergedSource{feedUpstream: feedsOf(nil)}
 		source.replica.Store(wrong)
-		relay := New(Config{Source: source})
+		relay := New(source, Options{})
 		defer relay.Close()
-		agent := New(Config{Source: relay})
+		agent := New(feedsOf(relay), Options{})
 		defer agent.Close()
 		caches := map[string]*Mirror{"relay": relay, "agent": agent}
 		watchers := map[string]*events{"relay": {}, "agent": {}}

@@ -8,25 +8,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Need specifies how recent cached data must be to serve a read.
-type Need struct {
-	Zxid tiers.Zxid    // the highest zxid of the replicated tree that the reader has seen
-	Age  time.Duration // the maximum staleness; zero means no limit
-}
-
-// requirement extends a Need with the other positions that the reader's session has seen.
+// requirement specifies how recent cached data must be to serve a read.
 type requirement struct {
-	Need
-	freshness
+	freshness // the other positions that the reader has seen
 
+	zxid            tiers.Zxid    // the highest zxid of the replicated tree that the reader has seen
+	maxAge          time.Duration // the maximum staleness; zero means no limit
 	ignoresBarriers bool
 }
 
 // Read serves q from the cache and sets its watch atomically. If ok is false, the cache cannot
 // serve q, nothing has changed, and the caller must read from the source. If ok is true, err can be
 // ErrNoNode, or ErrNoAuth for an anonymous caller.
-func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
-	return m.read(q, &requirement{Need: need}, true)
+func (m *Mirror) Read(q *tiers.Query) (v tiers.View, ok bool, err error) {
+	return m.read(q, new(requirement), true)
 }
 
 // read implements Read. If the arm flag is false, the watch is not set, and View.Armed only reports
@@ -87,7 +82,7 @@ func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
 		return false
 	}
 	at := c.zxidNow()
-	if seen := max(q.AtLeast, need.Zxid); c.replicated && at < seen {
+	if seen := max(q.AtLeast, need.zxid); c.replicated && at < seen {
 		c.reportPositionMiss(seen)
 		return false
 	}
@@ -96,7 +91,7 @@ func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
 	}
 
 	v.Zxid, v.Staleness = at, max(c.m.clock.Now().Sub(c.fresh), 1)
-	if need.Age > 0 && v.Staleness > need.Age {
+	if need.maxAge > 0 && v.Staleness > need.maxAge {
 		return false
 	}
 	includesSeen := c.replicated || c.hasReached(need.other) && c.hasReached(need.undated)
@@ -111,7 +106,7 @@ func cacheable(q *tiers.Query) bool {
 // predatesMove reports whether path has moved to the replicated tree since it was cached. The Stats
 // then hold clock values, and a reader that took one for a zxid would wait for it indefinitely. The
 // caller must hold c.mu.
-func (c *Copy) predatesMove(path string) bool { return !c.replicated && c.m.cfg.Replicated(path) }
+func (c *Copy) predatesMove(path string) bool { return !c.replicated && c.m.up.isReplicated(path) }
 
 // answer executes q against the cached subtree and fills in v. ok is false if the cache cannot
 // answer with certainty. The caller must hold c.mu.

@@ -3,7 +3,6 @@ package mirror
 import (
 	"slices"
 
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -58,7 +57,7 @@ func (t *Tier) keepsOrder(q *tiers.Query, place readPlace) bool {
 	}
 	// With a quorum, a later write can succeed before a member has checked the read's watch. The
 	// server would then have to withhold that write's result.
-	if !t.noQuorumReachable() && t.connectivity() != watch.Offline {
+	if !t.up.inOutage() {
 		return false
 	}
 	advanced := func(p tiers.Part) bool { return t.mirror.advancedSince(p.Path, place.updates) }
@@ -68,7 +67,7 @@ func (t *Tier) keepsOrder(q *tiers.Query, place readPlace) bool {
 // watchesBefore reports whether the cache would set a watch for q on a state of the replicated tree
 // that precedes the commit z.
 func (t *Tier) watchesBefore(q *tiers.Query, z tiers.Zxid) bool {
-	if q.Watch == nil || !t.up.Contract(q.Path).ReplicatedZxids {
+	if q.Watch == nil || !t.up.isReplicated(q.Path) {
 		return false
 	}
 	c := t.mirror.Find(q.Path)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -20,6 +21,8 @@ type manualWrites struct {
 }
 
 func (m *manualWrites) Cut() bool { return m.cut.Load() }
+
+func (m *manualWrites) Connectivity() agentclient.Connectivity { return connectivityOf(m) }
 
 func (m *manualWrites) Submit(ctx context.Context, _ tiers.Txn) *tiers.Pending {
 	return m.Follow(ctx, tiers.Query{}, nil)

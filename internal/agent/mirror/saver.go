@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -96,10 +97,21 @@ func (s *saver) sleep(d time.Duration) bool {
 	}
 }
 
+// cluster describes the connected cluster, for storing with the cached subtrees.
+func (s *saver) cluster() disk.Cluster {
+	up := s.m.up
+	at := disk.Cluster{Who: s.disk.Who(), Contracts: make(map[string]tiers.Contract)}
+	at.Name, at.Members = up.Whereabouts()
+	for _, prefix := range up.Prefixes() {
+		at.Contracts[prefix] = up.Contract(prefix)
+	}
+	return at
+}
+
 // round writes the changed subtrees to disk. It returns the number of bytes written, and whether
 // some changes could not be saved yet.
 func (s *saver) round(last bool) (written int64, left bool) {
-	at := s.m.cfg.Home()
+	at := s.cluster()
 	if at.Name == "" { // no member has reported the cluster ID yet
 		return 0, true
 	}

@@ -81,7 +81,7 @@ func (s *sessions) observeLoss(id tiers.SessionID, cause error) {
 		return
 	}
 	for _, c := range s.t.mirror.Copies() {
-		if s.t.up.Contract(c.path).ReplicatedZxids { // the notice has no zxid
+		if s.t.up.isReplicated(c.path) { // the notice has no zxid
 			c.addBarrier(&barrier{at: positionAt(0, 0), satisfied: reflectsSessionEnd(id),
 				afterEarlier: true})
 		}

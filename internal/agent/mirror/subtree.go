@@ -30,7 +30,7 @@ func (t *Tier) readFreshSubtree(
 ) (tiers.View, error) {
 	q.Local = false
 	x := t.mirror.Find(q.Path)
-	if x == nil || !x.isReady() || !c.ReplicatedZxids || t.mirror.containsRoute(q.Path) {
+	if x == nil || !x.isReady() || !c.ReplicatedZxids || t.up.containsRoute(q.Path) {
 		return t.readThrough(ctx, q, c)
 	}
 
@@ -49,7 +49,7 @@ func (t *Tier) readFreshSubtree(
 	// requests, and would send most reads to the member in a busy cluster.
 	cached, seen := q, t.marks.of(q.Session)
 	cached.Fresh, cached.Local = false, true
-	need := requirement{Need: Need{Zxid: latest.Zxid}, ignoresBarriers: true}
+	need := requirement{zxid: latest.Zxid, ignoresBarriers: true}
 	v, ok, err := t.mirror.read(&cached, &need, false)
 	if !ok || lacksChildren(&v) || !t.position(&cached, &c, &seen, &v, err) {
 		return t.readThrough(ctx, q, c)
@@ -97,7 +97,7 @@ func (c *Copy) awaitZxid(ctx context.Context, zxid tiers.Zxid, timeout time.Dura
 func (c *Copy) answerSubtree(q *tiers.Query, v *tiers.View) (ok bool, err error) {
 	// A nested route has its own guarantees, and a digest can reveal znodes that are not cached.
 	isDigest := func(id tiers.Identity) bool { return id.Scheme == "digest" }
-	if !c.replicated || c.m.containsRoute(q.Path) || !c.whole && slices.ContainsFunc(q.Caller, isDigest) {
+	if !c.replicated || c.m.up.containsRoute(q.Path) || !c.whole && slices.ContainsFunc(q.Caller, isDigest) {
 		return false, nil
 	}
 

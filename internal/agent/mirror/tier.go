@@ -1,10 +1,10 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,45 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// Upstream is the remote tree that a [Tier] caches. *agentclient.Client implements it.
-type Upstream interface {
-	tiers.Tier
-	tiers.Feeder
-
-	Zxid() tiers.Zxid // returns the highest zxid of the replicated tree seen so far
-	// Prefixes returns the prefixes of the cluster's routes, longest first. It returns none while
-	// the routes are unknown.
-	Prefixes() []string
-	// Whereabouts returns the cluster's ID and the addresses of its members, as far as they are
-	// known.
-	Whereabouts() (cluster string, members []string)
-	// Cut reports whether no member is reachable, so that requests fail immediately.
-	Cut() bool
-	// FeedsOnly reports whether no member is reachable but a relay still serves change feeds from
-	// its cache. Paths can then be read only by caching them.
-	FeedsOnly() bool
-}
-
-// Options configures a [Tier].
-type Options struct {
-	// Keep lists the subtrees that are always cached, except while another route begins below them.
-	// Any of them may hold services, so the policies and drains of services are then cached too.
-	Keep []string
-	// Room limits the size of the other subtrees, which are cached on demand, in bytes. Zero means
-	// 64 MiB, and a negative value disables on-demand caching.
-	Room int64
-	// Serves is set if this agent is a relay, which serves other agents. It raises the memory limit
-	// for cached chunks of large values from 8 MiB to Options.Room.
-	Serves bool
-	// Own declares that the upstream returns only znodes that this process may read under its own
-	// identity. The cache then serves every local reader without checking ACLs.
-	Own bool
-	// Disk persists the cache across restarts, and is closed by [Tier.Close]. If nil, the cache is
-	// held in memory only.
-	Disk   *disk.Disk
-	Logger *slog.Logger
-}
 
 const (
 	defaultRoom = 64 << 20
@@ -88,12 +49,11 @@ const (
 // barriers, which it cannot reach anymore, unless the reader holds a lock; see Tier.fallbackNeed.
 // docs/internals/agents.md has the invariants.
 type Tier struct {
-	up     Upstream
-	stream watch.Stream // the upstream's watch stream; nil if it has none
+	up     upstream
 	mirror *Mirror
 	room   int64
 	copies bool // caching is enabled
-	marks  marks
+	marks  *marks
 	disk   *disk.Disk // may be nil
 	chunks chunkCache
 	herds  herds
@@ -116,53 +76,31 @@ var (
 	_ tiers.Feeder = (*Tier)(nil)
 )
 
-// Over returns a Tier that puts a local cache in front of the given remote tree. The caller must
-// call [Tier.Close].
+// Over returns a Tier that puts a local cache in front of up. The caller must call [Tier.Close].
 func Over(up Upstream, o Options) *Tier {
-	if o.Room == 0 {
-		o.Room = defaultRoom
-	}
+	m, room := New(up, o), cmp.Or(o.Room, defaultRoom)
 	t := &Tier{
-		up: up, room: o.Room, copies: o.Room > 0 || len(o.Keep) > 0, disk: o.Disk,
+		up: m.up, mirror: m, marks: &m.marks, disk: o.Disk,
+		room: room, copies: room > 0 || len(o.Keep) > 0,
 		recentMisses: make(map[string]time.Time), unpinned: notify.NewSignal(),
 	}
 	t.herds.active = make(map[herdKey]*herd)
 	t.herds.parked = make(map[tiers.SessionID]*parkedRead)
-	t.mirror = New(Config{
-		Source: up, Caller: []tiers.Identity{{Scheme: "super"}}, Zxid: up.Zxid,
-		Replicated: func(path string) bool { return up.Contract(path).ReplicatedZxids },
-		Own:        o.Own, Room: max(o.Room, 1), Idle: idleTime, Logger: o.Logger,
-		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: t.noQuorumReachable,
-		Moved: t.marks.forget,
-	})
+	m.evicted = t.handleEviction
+	up.OnClusterChange(m.reset)
+	up.ObserveEvents(t.observeEvent)
+	up.AvoidStale(m.newestEventual)
 
-	t.marks.raised = t.mirror.lagging
-	t.mirror.misses = make(chan positionMiss, 1)
-	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
-		source.OnClusterChange(t.mirror.reset)
-	}
-	t.mirror.evicted, t.mirror.prefixes = t.handleEviction, up.Prefixes
-	t.mirror.offline, t.mirror.spansTrees = t.offline, t.spansTrees
-	t.mirror.notifying = func(w tiers.Watcher, z tiers.Zxid) { t.marks.observe(sessionOf(w), z) }
-	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
-		t.stream = s.WatchStream()
-		t.stream.Observe(t.observeEvent)
-		t.stream.AvoidStale(t.mirror.newestEventual)
-		t.mirror.mu.Lock()
-		t.mirror.watchedUpstream, t.mirror.corrected = t.stream.Paths, t.stream.Correct
-		t.mirror.mu.Unlock()
-	}
-
-	pieceRoom := min(o.Room, localChunkBytes)
+	chunkRoom := min(room, localChunkBytes)
 	if o.Serves {
-		pieceRoom = o.Room
+		chunkRoom = room
 	}
-	t.chunks.init(up, pieceRoom, t.mirror)
+	t.chunks.init(up, chunkRoom, m)
 
-	// Each subtree starts a goroutine that reads the hooks above without a lock.
+	// Each subtree starts a goroutine that reads the fields above without a lock.
 	if t.copies {
 		t.startPinning(o.Keep)
-		t.mirror.work.Go(t.trackProgress)
+		m.work.Go(t.trackProgress)
 	}
 	return t
 }
@@ -303,10 +241,10 @@ func (t *Tier) observeRead(
 		// The member now has this watch, but so does the cache, which has yet to deliver the events
 		// for the changes that this read shows. Remove the cache's watch only after it has
 		// delivered them.
-		if path, next := q.Path, done; t.mirror.HasWatch(w.Watcher, path, w.Scope) {
+		if path, next := q.Path, done; t.mirror.hub.Has(path, w.Scope, w.Watcher) {
 			done = func(err error) {
 				if err == nil || errors.Is(err, tiers.ErrNoNode) {
-					t.mirror.Unwatch(w.Watcher, path, w.Scope)
+					t.mirror.hub.Remove(path, w.Scope, w.Watcher)
 				}
 				next(err)
 			}
@@ -333,7 +271,7 @@ func (t *Tier) observeRead(
 	// Return the result without waiting for the cache if the cache has no watch events to deliver
 	// first: either it has no watches, or the session's watches are set on the member, which has
 	// already sent their events.
-	if !t.mirror.hub.Any() || t.stream != nil && q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
+	if !t.mirror.hub.Any() || q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
 		x.addBarrier(f)
 		done(err)
 		return
@@ -449,7 +387,7 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	in := t.up.Submit(ctx, txn)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
-		replicated := len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids
+		replicated := len(txn.Ops) > 0 && t.up.isReplicated(txn.Ops[0].Path)
 		if replicated {
 			t.marks.observe(txn.Session, r.Zxid)
 		} else if showsState(err) {

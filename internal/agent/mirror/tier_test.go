@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,28 +11,6 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
-
-// fakeUpstream adapts an in-memory tree to Upstream, and counts the reads that reach it.
-type fakeUpstream struct {
-	tiers.Tier // with sessions
-
-	tree  *memtier.Tier
-	reads atomic.Int64
-}
-
-func (f *fakeUpstream) Zxid() tiers.Zxid                           { return f.tree.Zxid() }
-func (f *fakeUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return f.tree.Feed(q) }
-
-func (f *fakeUpstream) Whereabouts() (string, []string) { return "", nil }
-func (f *fakeUpstream) Cut() bool                       { return false }
-func (f *fakeUpstream) FeedsOnly() bool                 { return false }
-
-func (f *fakeUpstream) Prefixes() []string { return []string{"/other/route", "/"} }
-
-func (f *fakeUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	f.reads.Add(1)
-	return f.Tier.Read(ctx, q)
-}
 
 // A cached tier satisfies the contract of its upstream.
 func TestMirrorConformsToTierContract(t *testing.T) {
@@ -209,12 +186,14 @@ func TestCachedZxidDoesNotPassLatestResponse(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		seen := s.tree.Zxid()
-		m := New(Config{Source: s.tree, Zxid: func() tiers.Zxid { return seen }})
+		up := feedsOf(s.tree)
+		up.seen.Store(int64(seen))
+		m := New(up, Options{})
 		defer m.Close()
 		m.Keep("/a")
 		expectWrite(t, s.tree, create("/b"), nil)
 		<-time.After(time.Second)
-		if v, _, _ := m.Read(&tiers.Query{Path: "/a"}, Need{}); v.Zxid != seen {
+		if v, _, _ := m.Read(&tiers.Query{Path: "/a"}); v.Zxid != seen {
 			t.Errorf("zxid of the cached read = %d, want %d", v.Zxid, seen)
 		}
 	})

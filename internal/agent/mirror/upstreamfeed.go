@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/strata-coord/strata/internal/store/feed"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -68,7 +67,7 @@ func (f *upstreamFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 // mustCatchUp reports whether the state at zxid z must be merged into a later update. Only feeds of
 // the replicated tree have a zxid.
 func (f *upstreamFeed) mustCatchUp(z tiers.Zxid) bool {
-	return z != 0 && z < f.start && f.t.connectivity() != watch.Offline && !f.t.noQuorumReachable()
+	return z != 0 && z < f.start && !f.t.up.inOutage()
 }
 
 // RequestProgress implements [feed.RequestProgress].

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -18,6 +19,8 @@ type scriptedUpstream struct {
 }
 
 func (u *scriptedUpstream) Cut() bool { return u.cut }
+
+func (u *scriptedUpstream) Connectivity() agentclient.Connectivity { return connectivityOf(u) }
 
 func (u *scriptedUpstream) Feed(tiers.FeedQuery) (tiers.Feed, error) { return scriptedFeed{u}, nil }
 

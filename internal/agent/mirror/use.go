@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -63,7 +62,7 @@ func (t *Tier) stored(path string) (top string, ok bool) {
 	for top := tops[0]; top != "/"; tops = append(tops, top) {
 		top = tiers.ParentPath(top)
 	}
-	return t.disk.Latest(slices.DeleteFunc(tops, t.mirror.containsRoute))
+	return t.disk.Latest(slices.DeleteFunc(tops, t.up.containsRoute))
 }
 
 // use returns the cached subtree that contains path, and starts caching one if possible. It returns
@@ -140,7 +139,7 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 		if c = t.mirror.Split(path); c == nil || !c.Wait(ctx) {
 			return false
 		}
-	} else if c.coalesced && c.mayHide(path) && t.connectivity() == watch.Online {
+	} else if c.coalesced && c.mayHide(path) && t.up.online() {
 		// Cache path by itself, which reveals whether the znode does not exist or is only hidden
 		// from this process by an ACL.
 		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {
@@ -172,21 +171,21 @@ func (t *Tier) coversWatch(path string, scope tiers.Scope) bool {
 	if t.up.Contract(path).Linearizable || !tiers.ValidPath(path) {
 		return false
 	}
-	return scope != tiers.ScopeRecursive || !t.spansRoutes(path)
+	return scope != tiers.ScopeRecursive || !t.up.spansRoutes(path)
 }
 
 // HasWatch reports whether w has the given watch, either in the cache or on the member.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
-	return t.mirror.HasWatch(w, path, scope) || t.up.HasWatch(w, path, scope)
+	return t.mirror.hub.Has(path, scope, w) || t.up.HasWatch(w, path, scope)
 }
 
 // WatchesOf returns the number of watches that w has in the cache.
-func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.mirror.WatchesOf(w) }
+func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.mirror.hub.Of(w) }
 
 // Unwatch removes matching watches of w from both the cache and the member.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	t.moving.RLock()
 	defer t.moving.RUnlock()
-	here := t.mirror.Unwatch(w, path, scope)
+	here := t.mirror.hub.Remove(path, scope, w)
 	return t.up.Unwatch(w, path, scope) || here
 }

@@ -99,7 +99,7 @@ var faults = []fault{
 	{"client observes the latest zxid: ", func(w *simulation) string {
 		p := w.randomNode()
 		if z := w.model.tree.Zxid(); p.mirror != nil && !w.gossip {
-			p.mirror.Shown(z)
+			p.source.seen.Store(int64(z))
 		}
 		return p.name
 	}},

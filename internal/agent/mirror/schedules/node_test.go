@@ -5,8 +5,10 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/agent/mirror"
 	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/store/feed"
@@ -24,6 +26,7 @@ type cacheNode struct {
 	old   string // backup of dir, if any
 
 	disk         *disk.Disk
+	source       *source          // reset on each start
 	caches       []*cacheProgress // reset on each start
 	eventChecker *eventChecker
 	oneShot      *oneShot
@@ -31,6 +34,37 @@ type cacheNode struct {
 	mu     sync.Mutex
 	mirror *mirror.Mirror // nil while stopped; guarded by mu
 }
+
+// source adapts an uplink to the methods of mirror.Upstream that a Mirror without a Tier calls.
+type source struct {
+	mirror.Upstream // nil
+
+	up   *uplink
+	seen atomic.Int64 // the highest zxid that the node's clients have seen
+}
+
+func (s *source) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return s.up.Feed(q) }
+
+func (s *source) Contract(string) tiers.Contract {
+	return tiers.Contract{ReplicatedZxids: !s.up.w.gossip}
+}
+
+func (s *source) Whereabouts() (cluster string, members []string) {
+	if s.up.hasConnected() {
+		cluster = "one"
+	}
+	return cluster, []string{"m:1"}
+}
+
+func (s *source) Zxid() tiers.Zxid                     { return tiers.Zxid(s.seen.Load()) }
+func (s *source) Cut() bool                            { return s.up.isDisconnected() }
+func (*source) Connectivity() agentclient.Connectivity { return agentclient.Online }
+func (*source) Alone() bool                            { return false }
+func (*source) ReplicaUnavailable() bool               { return false }
+func (*source) Prefixes() []string                     { return nil }
+func (*source) OrderedPaths() []string                 { return nil }
+func (*source) Quarantines() uint32                    { return 0 }
+func (*source) Correct(tiers.Event)                    {}
 
 // cacheProgress tracks the states that one cache has exposed.
 type cacheProgress struct {
@@ -56,10 +90,6 @@ func (p *cacheNode) pause(limit time.Duration) time.Duration {
 
 // start starts the mirror, from its disk cache if it has one.
 func (p *cacheNode) start() {
-	cfg := mirror.Config{
-		Source: p.up, Pause: p.pause, Cut: p.up.isDisconnected, Logger: p.w.log,
-		Replicated: func(string) bool { return !p.w.gossip },
-	}
 	if p.dir != "" {
 		var err error
 		p.disk, err = disk.Open(disk.Config{
@@ -70,15 +100,9 @@ func (p *cacheNode) start() {
 			p.w.failf("%s failed to open its disk: %v", p.name, err)
 			return
 		}
-		cfg.Disk, cfg.Home = p.disk, func() (c disk.Cluster) {
-			if p.up.hasConnected() {
-				c.Name = "one"
-			}
-			c.Who, c.Members = "web", []string{"m:1"}
-			return c
-		}
 	}
-	m := mirror.New(cfg)
+	p.source = &source{up: p.up}
+	m := mirror.New(p.source, mirror.Options{Disk: p.disk, Jitter: p.pause, Logger: p.w.log})
 	p.caches = nil
 	for _, i := range p.keeps {
 		p.caches = append(p.caches, &cacheProgress{
@@ -146,7 +170,7 @@ func (p *cacheNode) checkAll() {
 // its staleness and zxid are accurate.
 func (p *cacheNode) check(x *cacheProgress) {
 	prefix := prefixes[x.prefix]
-	v, ok, err := p.mirror.Read(&tiers.Query{Path: prefix}, mirror.Need{})
+	v, ok, err := p.mirror.Read(&tiers.Query{Path: prefix})
 	if !ok || !x.copy.Wait(canceledCtx) { // another cache may have served the read
 		return
 	}

@@ -46,7 +46,7 @@ func (e *eventChecker) Notify(ev tiers.Event) {
 
 // read verifies that the change reported by ev is already readable.
 func (e *eventChecker) read(ev tiers.Event) {
-	v, ok, err := e.mirror.Read(&tiers.Query{Path: ev.Path, Want: tiers.WantData}, mirror.Need{})
+	v, ok, err := e.mirror.Read(&tiers.Query{Path: ev.Path, Want: tiers.WantData})
 	switch {
 	case !ok:
 	case err != nil:
@@ -119,7 +119,7 @@ func (p *cacheNode) checkEvents() {
 
 // compare checks the children events against the Stat of e.path, and describes any mismatch.
 func (e *eventChecker) compare(childEvents []tiers.Zxid, zxids bool) (problem string) {
-	v, ok, err := e.mirror.Read(&tiers.Query{Path: e.path}, mirror.Need{})
+	v, ok, err := e.mirror.Read(&tiers.Query{Path: e.path})
 	if !ok || err != nil {
 		e.root = tiers.Stat{}
 		return ""
@@ -220,10 +220,10 @@ func (o *oneShot) Notify(tiers.Event) {
 func (p *cacheNode) checkOneShot() {
 	read := func(o *oneShot, w *tiers.WatchSpec) (ok bool) {
 		q := tiers.Query{Path: o.path, Want: tiers.WantStat, Watch: w}
-		_, ok, err := p.mirror.Read(&q, mirror.Need{})
+		_, ok, err := p.mirror.Read(&q)
 		if ok && err == nil {
 			q.Want, q.Watch = tiers.WantData, nil
-			v, _, _ := p.mirror.Read(&q, mirror.Need{})
+			v, _, _ := p.mirror.Read(&q)
 			o.data = string(v.Data)
 		}
 		return ok && (err == nil || errors.Is(err, tiers.ErrNoNode))
