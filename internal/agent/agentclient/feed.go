@@ -118,7 +118,7 @@ func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f.request(&protocol.FeedQuery{
 		Path: q.Path, Caller: protocol.EncodeIdentities(q.Caller), From: q.From,
 		Have: protocol.EncodeDigest(q.Have),
-	}, !hasDigests(q.Caller) && c.relayMayFeed(q.Path))
+	}, !HasDigests(q.Caller) && c.relayMayFeed(q.Path))
 	return f, nil
 }
 
@@ -436,9 +436,9 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 	}
 }
 
-// hasDigests reports whether caller contains digest credentials, which must never be sent to a
+// HasDigests reports whether caller contains digest credentials, which must never be sent to a
 // relay.
-func hasDigests(caller []tiers.Identity) bool {
+func HasDigests(caller []tiers.Identity) bool {
 	return slices.ContainsFunc(caller, func(who tiers.Identity) bool {
 		return who.Scheme == "digest"
 	})

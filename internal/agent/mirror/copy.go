@@ -52,6 +52,8 @@ import (
 // merged into it. The combined update is applied once that member has caught up, and the barrier is
 // released when the Copy reaches 42.
 type Copy struct {
+	// These fields are immutable.
+
 	m          *Mirror
 	path       string
 	ctx        context.Context
@@ -59,80 +61,75 @@ type Copy struct {
 	ready      chan struct{} // closed once the cache has been loaded
 	tried      chan struct{} // closed once the cache is loaded or its first feed has failed
 	diskLoaded chan struct{} // closed once the attempt to load from disk has finished
-	pinned     atomic.Bool   // pinned by Keep: never evicted
-	used       atomic.Bool   // accessed since the last idle eviction pass
-	feedless   atomic.Bool   // the source has refused the last feed with tiers.ErrContract
 	// coalesced marks a whole-route cache that was started to replace many small ones, rather than
-	// on request. It is immutable.
+	// on request.
 	coalesced bool
 
-	// mismatches counts consecutive checksum mismatches with the source. Only run uses it.
-	mismatches int
-	// quarantines is the value of Upstream.Quarantines before the last full reload. Only run uses it.
-	quarantines uint32
+	// These fields need no lock.
 
-	// updateMu is held by run while it applies an update, and by other goroutines that read the
-	// fields that run owns. It must be acquired before all other locks.
-	updateMu sync.Mutex
-	// resumeToken is the token with which the change feed resumes after an interruption. origin
-	// identifies the cluster and identity that the cached data came from. The run goroutine writes
-	// both with updateMu held.
-	resumeToken tiers.Position
-	origin      origin
-	unsaved     bool // the cache has changed since it was last saved; guarded by updateMu
-
-	// mu is held exclusively while an update is applied and its events are fired, and is shared by
-	// readers. Only run applies updates, so it may read the guarded fields without locking.
-	mu sync.RWMutex
-	// replicated means that the subtree's zxids belong to the Raft-replicated tree. Guarded by mu.
-	replicated bool
-	// whole means that ACLs hide no znode of the subtree from this process. Guarded by mu.
-	whole      bool
-	nodes      map[string]*node // by path; guarded by mu
-	lists      map[string]*list // child lists, by parent path; guarded by mu
-	sum        uint64           // checksum of all znodes, as in tiers.Digest; guarded by mu
-	bytes      int64            // estimated memory use, without acls; guarded by mu
-	acls       acltable.Table   // the ACLs of nodes; guarded by mu
-	maxPath    int              // no cached path has been longer; guarded by mu
-	version    uint64           // incremented by each update; 0 until loaded; guarded by mu
-	provenance provenance       // where the current contents came from; guarded by mu
-	zxid       tiers.Zxid       // if replicated, all commits up to this are cached; guarded by mu
-	// lastUpdate is Mirror.updates after the source last changed the contents or their position.
-	// Guarded by mu.
-	lastUpdate uint64
-	// undated is an upper bound on the zxids of the changes that no cached Stat dates; see
-	// isUndated. Guarded by mu.
-	undated tiers.Zxid
-	// fresh is a time such that the cache contains every write acknowledged before it. It is on the
-	// clock that keeps running during system sleep. Guarded by mu.
-	fresh    time.Time
-	changed  time.Time      // when the contents last changed; guarded by mu
-	barriers []*barrier     // changes that the cache has yet to reflect; guarded by mu
-	progress tiers.Progress // the position of the contents; see also skipUnchanged; needs mu
-	// nextState is the position that the next change of the contents must reach; see
-	// matchesAbsence. Guarded by mu.
-	nextState position
-	// nextZxid becomes zxid once a feed without positions has reached it. Guarded by mu.
-	nextZxid position
-	// owners counts the cached ephemeral znodes by session. Guarded by mu.
-	owners map[tiers.SessionID]int
-	// wanted lists the paths that were requested while a whole-route cache was loading. Guarded by
-	// mu.
-	wanted []string
-	// staleRead is the latest read that was served while no member was reachable, until the source
-	// shows whether its data was current. It is nil otherwise. Guarded by mu.
-	staleRead *staleRead
-
+	pinned    atomic.Bool                // pinned by Keep: never evicted
+	used      atomic.Bool                // accessed since the last idle eviction pass
+	readers   atomic.Int64               // number of open downstream feeds
+	feedless  atomic.Bool                // the source has refused the last feed with tiers.ErrContract
 	reporter  atomic.Pointer[tiers.Feed] // the open feed, if it reports positions
 	reportDue atomic.Bool                // a progress report was requested after the last batch
 	// futileReports counts the reports that misses have requested since a read last found its zxid.
 	futileReports atomic.Int32
 
-	readers atomic.Int64  // number of open downstream feeds
-	feeder  *feed.Feeder  // serves downstream feeds; nil until the first; guarded by mu
-	history *feed.History // change history for feeder; nil until the first feed; guarded by mu
+	// Only the run goroutine uses these fields.
 
-	generation uint32 // Mirror.generation of the contents; written by run under mu
+	mismatches  int    // consecutive checksum mismatches with the source
+	quarantines uint32 // the result of Upstream.Quarantines before the last full reload
+
+	// updateMu guards the next three fields. run holds it while it applies an update, so its holder
+	// also sees unchanging contents. It must be acquired before all other locks.
+	updateMu    sync.Mutex
+	resumeToken tiers.Position // resumes the change feed after an interruption
+	origin      origin         // the cluster and identity that the cached data came from
+	unsaved     bool           // the cache has changed since it was last saved
+
+	// mu guards the remaining fields. It is held exclusively while an update is applied and its
+	// events are fired, and is shared by readers. Only run applies updates, so it may read the
+	// contents without locking.
+	mu sync.RWMutex
+
+	// The contents.
+
+	nodes      map[string]*node        // by path
+	lists      map[string]*list        // child lists, by parent path
+	owners     map[tiers.SessionID]int // the number of ephemeral znodes, by session
+	acls       acltable.Table          // the ACLs of nodes
+	sum        uint64                  // checksum of all znodes, as in tiers.Digest
+	bytes      int64                   // estimated memory use, without acls
+	maxPath    int                     // no cached path has been longer
+	version    uint64                  // incremented by each update; 0 until loaded
+	provenance provenance
+	generation uint32 // Mirror.generation when they were received
+	replicated bool   // the zxids belong to the Raft-replicated tree
+	whole      bool   // ACLs hide no znode of the subtree from this process
+
+	// The position of the contents.
+
+	zxid     tiers.Zxid     // if replicated, all commits up to this are cached
+	nextZxid position       // becomes zxid once a feed without positions has reached it
+	progress tiers.Progress // as the source has reported it; see also skipUnchanged
+	// undated is an upper bound on the zxids of the changes that no cached Stat dates; see isUndated.
+	undated tiers.Zxid
+	// fresh is a time such that the cache contains every write acknowledged before it. It is on the
+	// clock that keeps running during system sleep.
+	fresh   time.Time
+	changed time.Time // when the contents last changed
+	// lastUpdate is Mirror.updates after the source last changed the contents or their position.
+	lastUpdate uint64
+
+	// The state of the readers.
+
+	barriers  []*barrier    // changes that the cache has yet to reflect
+	nextState position      // the next change of the contents must reach it; see matchesAbsence
+	wanted    []string      // the paths that were requested while a whole-route cache was loading
+	staleRead *staleRead    // nil unless a fallback read has yet to prove current or outdated
+	feeder    *feed.Feeder  // serves downstream feeds; nil until the first
+	history   *feed.History // change history for feeder; nil until the first feed
 }
 
 // stableFeed is how long a feed must have lasted for the reconnect backoff to be reset.

@@ -368,3 +368,25 @@ func TestMissingPathIsDatedWithoutLookingUpLongAncestors(t *testing.T) {
 		}
 	})
 }
+
+func TestCacheHitAllocatesNothing(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"))
+		tier := Over(up, Options{Keep: []string{"/a"}})
+		defer tier.Close()
+		<-time.After(time.Second) // until the cache is loaded
+
+		ctx, q := t.Context(), tiers.Query{Path: "/a", Want: tiers.WantData, Session: 1}
+		if n := testing.AllocsPerRun(100, func() { _, _ = tier.Read(ctx, q) }); n != 0 {
+			t.Errorf("Read() allocates %v times, want 0", n)
+		}
+		forPending := testing.AllocsPerRun(100, func() { tier.Follow(ctx, q, nil) })
+		if want := 2.0; forPending > want {
+			t.Errorf("Follow() allocates %v times, want at most %v, for its Pending", forPending, want)
+		}
+		if n := up.reads.Load(); n != 0 {
+			t.Errorf("%d reads reached the member, want 0", n)
+		}
+	})
+}

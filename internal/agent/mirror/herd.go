@@ -119,9 +119,8 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	r := &parkedRead{session: q.Session, result: new(tiers.Pending)}
 	r.result.SetPlace(tiers.Place{Order: r})
 	r.start = sync.OnceValue(func() *tiers.Pending {
-		contract := t.up.Contract(q.Path)
-		seen := t.marks.of(q.Session)
-		if v, ok, err := t.read(ctx, &q, &contract, &seen); ok {
+		attempt := readAttempt{contract: t.up.Contract(q.Path), seen: t.marks.of(q.Session)}
+		if v, verdict, err := t.decideRead(ctx, &q, &attempt); verdict == useCache {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
 		return t.followMember(ctx, q, nil)

@@ -3,10 +3,8 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -51,36 +49,10 @@ func (m *Mirror) newestEventual(instance uint64) (z tiers.Zxid) {
 	return z
 }
 
-// mayReadOffline reports whether the cache may serve a read that failed upstream with err. That
-// includes reads that went to the member only to set a watch.
-func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
-	if !retry.Transient(err) {
-		return false
-	}
-	c := t.up.Contract(q.Path)
-	if _, limited := errors.AsType[*tiers.LimitedError](err); limited || c.Linearizable {
-		return false
-	}
-	return errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) ||
-		!t.up.online() || t.up.offline(c.ReplicatedZxids) || t.armsAtMember(q)
-}
-
-// readOffline serves a read from the in-memory cache, after loadOffline. It does not block.
-func (t *Tier) readOffline(q *tiers.Query, holder bool) (v tiers.View, ok bool, err error) {
-	if q.Want == tiers.WantParts {
-		return t.readPartsOffline(q, holder, false, func(one *tiers.Query) (tiers.View, bool, error) {
-			return t.readOffline(one, holder)
-		})
-	}
-	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
-	seen := t.marks.of(q.Session)
-	return t.readFallback(q, &c, &seen, holder)
-}
-
 // loadOffline tries to load the znodes that q needs from the relay, and then from the disk cache.
 func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	if q.Want == tiers.WantParts {
-		_, _ = q.ReadParts(func(one tiers.Query) (tiers.View, error) { // readOffline rejects bad parts
+		_, _ = q.ReadParts(func(one tiers.Query) (tiers.View, error) { // decideRead rejects bad parts
 			t.loadOffline(ctx, &one)
 			return tiers.View{}, nil
 		})

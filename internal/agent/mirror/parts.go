@@ -2,24 +2,12 @@ package mirror
 
 import (
 	"math"
-	"slices"
 
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ReadsParts implements [tiers.PartsReader].
 func (t *Tier) ReadsParts() bool { return t.up.ReadsParts() }
-
-// failureOf returns the error of a read from the member. A member that cannot serve a WantParts
-// query at all reports that in each of its parts.
-func failureOf(v *tiers.View, err error) error {
-	served := func(p tiers.PartResult) bool { return !retry.Transient(p.Err) }
-	if err != nil || len(v.Parts) == 0 || slices.ContainsFunc(v.Parts, served) {
-		return err
-	}
-	return v.Parts[0].Err
-}
 
 // readParts serves a WantParts query if the cache can show one state for all its parts.
 //
@@ -28,9 +16,10 @@ func failureOf(v *tiers.View, err error) error {
 // subtree has changed since. Other trees have no positions that could prove that.
 func (m *Mirror) readParts(
 	q *tiers.Query, need *requirement,
-) (v tiers.View, ok bool) {
-	if q.Fresh || q.Watch != nil || len(q.Parts) == 0 || len(q.Parts) > tiers.MaxParts {
-		return v, false
+) (v tiers.View, cached bool) {
+	invalid := q.Watch != nil || len(q.Parts) == 0 || len(q.Parts) > tiers.MaxParts
+	if invalid || q.Fresh {
+		return v, miss
 	}
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -38,7 +27,7 @@ func (m *Mirror) readParts(
 	for i, p := range q.Parts {
 		c := m.copyFor(readPath(p.Path))
 		if c == nil || p.Want > tiers.WantChildren {
-			return v, false
+			return v, miss
 		}
 		indexes[c] = append(indexes[c], i)
 	}
@@ -46,38 +35,39 @@ func (m *Mirror) readParts(
 	spansSubtrees := len(indexes) > 1
 	var changed tiers.Zxid
 	for c, some := range indexes {
-		last, ok := c.answerParts(q, some, need, &v)
-		if !ok || !c.replicated && spansSubtrees {
-			return tiers.View{}, false
+		last, cached := c.answerParts(q, some, need, &v)
+		lacksPositions := spansSubtrees && !c.replicated
+		if !cached || lacksPositions {
+			return tiers.View{}, miss
 		}
 		changed = max(changed, last)
 	}
 	mixesStates := spansSubtrees && changed > v.Zxid
 	if mixesStates {
-		return tiers.View{}, false
+		return tiers.View{}, miss
 	}
-	return v, true
+	return v, hit
 }
 
 // answerParts executes the parts of q with the given indexes on one state of c. It stores their
 // results in v, and lowers v.Zxid to that state. It returns an upper bound on the zxid of their
-// last change, or false if c cannot serve them all.
+// last change, or a miss if c cannot serve them all.
 func (c *Copy) answerParts(
 	q *tiers.Query, indexes []int, need *requirement, v *tiers.View,
-) (changed tiers.Zxid, ok bool) {
+) (changed tiers.Zxid, cached bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	var state tiers.View
 	if !c.isRecent(q, need, &state) {
-		return 0, false
+		return 0, miss
 	}
 	v.Zxid, v.Staleness = min(v.Zxid, state.Zxid), max(v.Staleness, state.Staleness)
 	for _, i := range indexes {
 		one := tiers.Query{Path: q.Parts[i].Path, Want: q.Parts[i].Want, Caller: q.Caller}
 		p := &v.Parts[i]
 		p.View = state
-		if ok, p.Err = c.answer(&one, readPath(one.Path), &p.View); !ok {
-			return 0, false
+		if cached, p.Err = c.answer(&one, readPath(one.Path), &p.View); !cached {
+			return 0, miss
 		}
 		changed = max(changed, c.lastChange(readPath(one.Path)))
 		// The disk and feeds without positions do not date a deleted root or a changed ACL.
@@ -88,19 +78,21 @@ func (c *Copy) answerParts(
 			changed = max(changed, state.Zxid)
 		}
 	}
-	return changed, true
+	return changed, hit
 }
 
-// readPartsOffline serves a WantParts query while no member can, by calling read for each part. The
-// parts show one state if readParts finds one. Otherwise availability takes precedence, and each
-// shows the state of its own subtree, unless q.Prefix demands a prefix of the commit order. A part
-// that is not cached fails, unless all is set, in which case ok is false.
-func (t *Tier) readPartsOffline(
-	q *tiers.Query, holder, all bool, read func(*tiers.Query) (tiers.View, bool, error),
-) (v tiers.View, ok bool, err error) {
+// readFallbackParts performs a fallback read for each part of a WantParts query. The parts show one
+// state if readParts finds one. Otherwise availability takes precedence, and each shows the state of
+// its own subtree, unless Query.Prefix demands a prefix of the commit order. Once the member has
+// failed, a part that is not cached fails by itself. Before that, the whole query misses.
+func (t *Tier) readFallbackParts(q *tiers.Query, r *readAttempt) (v tiers.View, cached bool) {
 	served := 0
-	v.Parts, err = q.ReadParts(func(one tiers.Query) (tiers.View, error) {
-		part, cached, err := read(&one)
+	parts, err := q.ReadParts(func(one tiers.Query) (tiers.View, error) {
+		attempt := r
+		if r.memberFailed {
+			attempt = t.secondAttempt(&one, r.holder)
+		}
+		part, cached, err := t.readFallback(&one, attempt)
 		if !cached {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: one.Path, Err: errOffline}
 		}
@@ -108,19 +100,20 @@ func (t *Tier) readPartsOffline(
 		served++
 		return part, err
 	})
-	tooFewCached := served == 0 || all && served < len(q.Parts)
+	tooFewCached := served == 0 || !r.memberFailed && served < len(q.Parts)
 	if err != nil || tooFewCached {
-		return tiers.View{}, false, nil
+		return tiers.View{}, miss
 	}
-	v.Unchecked = true
+
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
-	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen, holder)); ok {
+	if whole, isOneState := t.mirror.readParts(q, t.fallbackNeed(&c, &seen, r.holder)); isOneState {
 		t.position(q, &c, &seen, &whole, nil)
 		whole.Unchecked = true
-		return whole, true, nil
+		return whole, hit
 	}
 	if q.Prefix {
-		return tiers.View{}, false, nil
+		return tiers.View{}, miss
 	}
-	return v, true, nil
+	v.Parts, v.Unchecked = parts, true
+	return v, hit
 }

@@ -62,8 +62,8 @@ func (t *Tier) trackProgress() {
 				return
 			}
 			select {
-			case miss := <-m.misses:
-				m.refreshMissed(miss)
+			case missed := <-m.misses:
+				m.refreshMissed(missed)
 			default:
 			}
 		}
@@ -74,8 +74,8 @@ func (t *Tier) trackProgress() {
 func refreshMissedUntil[T any](m *Mirror, done <-chan T) bool {
 	for {
 		select {
-		case miss := <-m.misses:
-			m.refreshMissed(miss)
+		case missed := <-m.misses:
+			m.refreshMissed(missed)
 		case <-done:
 			return true
 		case <-m.ctx.Done():
@@ -85,11 +85,11 @@ func refreshMissedUntil[T any](m *Mirror, done <-chan T) bool {
 }
 
 // refreshMissed requests a progress report and pauses, unless the subtree has caught up.
-func (m *Mirror) refreshMissed(miss positionMiss) {
-	c := miss.copy
+func (m *Mirror) refreshMissed(missed positionMiss) {
+	c := missed.copy
 	c.skipUnchanged()
 	c.mu.RLock()
-	lags := c.zxidNow() < miss.zxid
+	lags := c.zxidNow() < missed.zxid
 	c.mu.RUnlock()
 
 	if lags {

@@ -8,6 +8,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// These are the values of the result that is named cached. After a miss, the cache has changed
+// nothing and the other results are meaningless.
+const hit, miss = true, false
+
 // requirement specifies how recent cached data must be to serve a read.
 type requirement struct {
 	freshness // the other positions that the reader has seen
@@ -17,10 +21,9 @@ type requirement struct {
 	ignoresBarriers bool
 }
 
-// Read serves q from the cache and sets its watch atomically. If ok is false, the cache cannot
-// serve q, nothing has changed, and the caller must read from the source. If ok is true, err can be
-// ErrNoNode, or ErrNoAuth for an anonymous caller.
-func (m *Mirror) Read(q *tiers.Query) (v tiers.View, ok bool, err error) {
+// Read serves q from the cache and sets its watch atomically, for a reader that has seen nothing
+// yet. After a hit, err can be ErrNoNode, or ErrNoAuth for an anonymous caller.
+func (m *Mirror) Read(q *tiers.Query) (v tiers.View, cached bool, err error) {
 	return m.read(q, new(requirement), true)
 }
 
@@ -28,35 +31,35 @@ func (m *Mirror) Read(q *tiers.Query) (v tiers.View, ok bool, err error) {
 // that it should be.
 func (m *Mirror) read(
 	q *tiers.Query, need *requirement, arm bool,
-) (v tiers.View, ok bool, err error) {
+) (v tiers.View, cached bool, err error) {
 	if q.Want == tiers.WantParts {
-		v, ok = m.readParts(q, need)
-		return v, ok, nil
+		v, cached = m.readParts(q, need)
+		return v, cached, nil
 	}
 	if !cacheable(q) && !isLocalSubtree(q) {
-		return v, false, nil
+		return v, miss, nil
 	}
 	path := readPath(q.Path)
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	c := m.copyFor(path)
 	if c == nil {
-		return v, false, nil
+		return v, miss, nil
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if !c.isRecent(q, need, &v) {
-		return v, false, nil
+		return v, miss, nil
 	}
 	if q.Want == tiers.WantSubtree {
-		ok, err = c.answerSubtree(q, &v)
-		return v, ok, err
+		cached, err = c.answerSubtree(q, &v)
+		return v, cached, err
 	}
-	ok, err = c.answer(q, path, &v)
+	cached, err = c.answer(q, path, &v)
 	if v.Armed && arm {
 		m.hub.Add(path, q.Watch.Scope, q.Watch.Watcher)
 	}
-	return v, ok, err
+	return v, cached, err
 }
 
 // copyFor returns the cached subtree that serves reads of path and marks it as used, or returns nil
@@ -78,7 +81,8 @@ func (m *Mirror) copyFor(path string) *Copy {
 // isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
 // v. If c lacks a zxid, it reports that miss. The caller must hold c.mu.
 func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
-	if !c.canServe() || len(c.barriers) > 0 && !need.ignoresBarriers {
+	blocked := len(c.barriers) > 0 && !need.ignoresBarriers
+	if blocked || !c.canServe() {
 		return false
 	}
 	at := c.zxidNow()
@@ -91,11 +95,9 @@ func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
 	}
 
 	v.Zxid, v.Staleness = at, max(c.m.clock.Now().Sub(c.fresh), 1)
-	if need.maxAge > 0 && v.Staleness > need.maxAge {
-		return false
-	}
+	tooOld := need.maxAge > 0 && v.Staleness > need.maxAge
 	includesSeen := c.replicated || c.hasReached(need.other) && c.hasReached(need.undated)
-	return includesSeen && c.hasReached(need.watch)
+	return !tooOld && includesSeen && c.hasReached(need.watch)
 }
 
 // cacheable reports whether q reads one znode in a way that the cache can serve.
@@ -108,14 +110,14 @@ func cacheable(q *tiers.Query) bool {
 // caller must hold c.mu.
 func (c *Copy) predatesMove(path string) bool { return !c.replicated && c.m.up.isReplicated(path) }
 
-// answer executes q against the cached subtree and fills in v. ok is false if the cache cannot
+// answer executes q against the cached subtree and fills in v. It misses if the cache cannot
 // answer with certainty. The caller must hold c.mu.
-func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err error) {
+func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (cached bool, err error) {
 	if c.predatesMove(path) {
-		return false, nil
+		return miss, nil
 	}
 	if watch.QueryNeedsZnode(q) && c.nodes[path] == nil {
-		return false, nil // the member refuses the watch, unless the cache lags
+		return miss, nil // the member refuses the watch, unless the cache lags
 	}
 	if q.Want == tiers.WantNothing {
 		return c.checkWatch(q.Watch, path, nil, v), nil
@@ -125,53 +127,55 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	if n == nil {
 		malformed := strings.IndexByte(path, 0) >= 0
 		if malformed || !c.provesMissing(path) {
-			return false, nil
+			return miss, nil
 		}
 		// Only WantStat can watch a missing znode, but any restored watch takes it for a deletion.
 		reportsDeletion := q.Watch != nil && q.Watch.Rearm && !q.Watch.ExpectMissing
-		if (q.Want == tiers.WantStat || reportsDeletion) && !c.checkWatch(q.Watch, path, nil, v) {
-			return false, nil
+		watchApplies := q.Want == tiers.WantStat || reportsDeletion
+		if watchApplies && !c.checkWatch(q.Watch, path, nil, v) {
+			return miss, nil
 		}
-		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
+		return hit, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
 
 	anonymousDenied := tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.readableBy(q.Caller)
 	if anonymousDenied {
-		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
+		return hit, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
 	}
 	if !c.m.cfg.Own && !n.readableBy(q.Caller) {
-		return false, nil // the member may know further identities of the caller
+		return miss, nil // the member may know further identities of the caller
 	}
 
 	v.Stat = n.Stat
 	switch q.Want {
 	case tiers.WantData:
 		if isQuotaUsage(path) {
-			return false, nil
+			return miss, nil
 		}
 		v.Data = n.Data
 	case tiers.WantChildren:
 		if l := c.lists[path]; l != nil {
 			v.Children = l.sorted()
 		}
-		if len(v.Children) != int(n.Stat.NumChildren) { // ACLs hide some children from this process
-			return false, nil
+		childrenHidden := len(v.Children) != int(n.Stat.NumChildren) // by ACLs, from this process
+		if childrenHidden {
+			return miss, nil
 		}
 	}
 	return c.checkWatch(q.Watch, path, n, v), nil
 }
 
 // checkWatch decides whether a cached read must set its watch, and records that in v.Armed. It
-// returns false if a reconnecting client is restoring the watch and the cache cannot determine
-// whether it missed a change. The caller must hold c.mu.
-func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool {
+// misses if a reconnecting client is restoring the watch and the cache cannot determine whether it
+// missed a change. The caller must hold c.mu.
+func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.View) (cached bool) {
 	if w == nil || w.Watcher == nil {
-		return true
+		return hit
 	}
 	if w.Rearm {
 		behindClient := c.replicated && w.Since > v.Zxid
 		if behindClient {
-			return false
+			return miss
 		}
 		// The client may have seen a later state than the cache's, although its zxid does not show
 		// that: other trees have no zxids, and an offline agent can lower it. A missing znode may then
@@ -179,16 +183,16 @@ func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.Vie
 		mayBeNewer := n == nil && !w.ExpectMissing
 		mayBeDeleted := n != nil && w.ExpectMissing && c.replicated && n.Stat.Czxid <= w.Since
 		if mayBeNewer || mayBeDeleted {
-			return false
+			return miss
 		}
 		created := n != nil && w.ExpectMissing
 		mayHaveChanged := n != nil && (!c.replicated || w.Since < lastChange(n, w.Scope))
 		if created || mayHaveChanged {
-			return true // the unset v.Armed reports the missed change
+			return hit // the unset v.Armed reports the missed change
 		}
 	}
 	v.Armed = true
-	return true
+	return hit
 }
 
 func lastChange(n *node, s tiers.Scope) tiers.Zxid {

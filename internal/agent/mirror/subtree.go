@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -92,13 +93,13 @@ func (c *Copy) awaitZxid(ctx context.Context, zxid tiers.Zxid, timeout time.Dura
 }
 
 // answerSubtree executes a WantSubtree query on the state of c. It never consults another cached
-// subtree, even a nested one, because two states can hold half of a transaction. ok is false if the
+// subtree, even a nested one, because two states can hold half of a transaction. It misses if the
 // member might return other znodes for that state. The caller must hold c.mu.
-func (c *Copy) answerSubtree(q *tiers.Query, v *tiers.View) (ok bool, err error) {
+func (c *Copy) answerSubtree(q *tiers.Query, v *tiers.View) (cached bool, err error) {
 	// A nested route has its own guarantees, and a digest can reveal znodes that are not cached.
-	isDigest := func(id tiers.Identity) bool { return id.Scheme == "digest" }
-	if !c.replicated || c.m.up.containsRoute(q.Path) || !c.whole && slices.ContainsFunc(q.Caller, isDigest) {
-		return false, nil
+	maySeeMore := !c.whole && agentclient.HasDigests(q.Caller)
+	if !c.replicated || c.m.up.containsRoute(q.Path) || maySeeMore {
+		return miss, nil
 	}
 
 	state := *v
@@ -120,9 +121,9 @@ func (c *Copy) answerSubtree(q *tiers.Query, v *tiers.View) (ok bool, err error)
 		return part, err
 	})
 	if errors.Is(err, errUncertain) {
-		return false, nil
+		return miss, nil
 	}
-	return true, err
+	return hit, err
 }
 
 // denies reports whether a member would certainly refuse to show n, which may be nil, to the

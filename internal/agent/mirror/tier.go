@@ -3,17 +3,13 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/mirror/disk"
-	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -44,9 +40,7 @@ const (
 // at 7. Its reads of /config go to the member until the feed reports 9. The Tier requests that
 // report, because an unchanged subtree would otherwise receive it only with a periodic batch.
 //
-// Online, a read that the cache may not serve waits for the member. During a failover, the cache
-// also serves reads that needed the member only for a watch. Offline, it disregards marks and
-// barriers, which it cannot reach anymore, unless the reader holds a lock; see Tier.fallbackNeed.
+// Tier.decideRead chooses between the cache and the member, also during an outage.
 // docs/internals/agents.md has the invariants.
 type Tier struct {
 	up     upstream
@@ -162,127 +156,22 @@ func (t *Tier) readThrough(
 	ctx context.Context, q tiers.Query, c tiers.Contract,
 ) (tiers.View, error) {
 	t.marks.beginRead(ctx, q.Session)
-	seen := t.marks.of(q.Session)
-	v, ok, err := t.read(ctx, &q, &c, &seen)
-	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
-		// Load the subtree so that the watch is set in the cache. A watcher with watches both in
-		// the cache and on the member would be notified of a change twice.
-		if t.prepare(ctx, q.Path) {
-			v, ok, err = t.read(ctx, &q, &c, &seen)
-		}
+	attempt := readAttempt{contract: c, seen: t.marks.of(q.Session)}
+	v, verdict, err := t.decideRead(ctx, &q, &attempt)
+	if verdict == askMember && t.awaitsLoad(&q, &c) && t.prepare(ctx, q.Path) {
+		v, verdict, err = t.decideRead(ctx, &q, &attempt)
 	}
-	if ok {
+	if verdict == useCache {
 		return v, err
 	}
-	keep := t.keepsWatch(&q)
-	holder := t.isHolder(ctx, &q)
-	v, err = t.readUpstream(ctx, q, holder)
-	heard := time.Now()
-	if t.mayReadOffline(&q, failureOf(&v, err)) {
-		t.loadOffline(ctx, &q)
-		if v, ok, err := t.readOffline(&q, holder); ok {
-			return v, err
-		}
-	}
-	shown := make(chan error, 1)
-	t.observeRead(&q, &c, &v, err, func(err error) { shown <- err })
-	if len(shown) > 0 { // prefer the available result, whose error is more specific than ctx's
-		return v, t.finishRead(&q, &c, &v, <-shown, heard, keep)
-	}
-	select {
-	case err = <-shown:
-	case <-ctx.Done():
-		err = &tiers.OpError{Op: "read", Path: q.Path, Err: ctxerr.Of(ctx)}
-	}
-	return v, t.finishRead(&q, &c, &v, err, heard, keep)
+	return t.readMember(ctx, q, c)
 }
 
-// finishRead adds the time since a read result arrived from the member to the result's staleness.
-// It returns a StaleError if the result is now older than its route allows, and otherwise err. If
-// the read fails, its watch is removed unless keepWatch is set.
-func (t *Tier) finishRead(
-	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, heard time.Time, keepWatch bool,
-) error {
-	answered := err == nil || errors.Is(err, tiers.ErrNoNode)
-	if !answered {
-		if v.Armed && !keepWatch {
-			t.up.Unwatch(q.Watch.Watcher, q.Path, q.Watch.Scope)
-		}
-		*v = tiers.View{}
-		return err
-	}
-	if v.Staleness == 0 && (c.Linearizable || q.Fresh) {
-		return err
-	}
-	v.Staleness += time.Since(heard)
-	if c.MaxStaleness == 0 || v.Staleness <= c.MaxStaleness {
-		return err
-	}
-	if w := q.Watch; w != nil && v.Armed && !keepWatch {
-		t.up.Unwatch(w.Watcher, q.Path, w.Scope)
-	}
-	err = &tiers.StaleError{
-		Path: q.Path, Staleness: v.Staleness, Bound: c.MaxStaleness, Known: true,
-	}
-	*v = tiers.View{}
-	return err
-}
-
-// observeRead records the result of a read from the member, and calls done with the read's error
-// once the cache has delivered the events for the changes that the result shows. If those events do
-// not arrive in time, the read fails.
-func (t *Tier) observeRead(
-	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, done func(error),
-) {
-	if w := q.Watch; w != nil && v.Armed {
-		if !watch.OneShot(w.Scope) {
-			t.observeArmed(w.Watcher, q.Path, w.Scope)
-		}
-		// The member now has this watch, but so does the cache, which has yet to deliver the events
-		// for the changes that this read shows. Remove the cache's watch only after it has
-		// delivered them.
-		if path, next := q.Path, done; t.mirror.hub.Has(path, w.Scope, w.Watcher) {
-			done = func(err error) {
-				if err == nil || errors.Is(err, tiers.ErrNoNode) {
-					t.mirror.hub.Remove(path, w.Scope, w.Watcher)
-				}
-				next(err)
-			}
-		}
-	}
-	missing := errors.Is(err, tiers.ErrNoNode)
-	t.recordRead(q, c, v, err)
-	if err != nil && !missing {
-		done(err)
-		return
-	}
-	x := t.mirror.Find(q.Path)
-	if x == nil || c.Linearizable || !missing && q.Want >= tiers.WantNothing {
-		done(err)
-		return
-	}
-	f := &barrier{at: positionAt(v.Zxid, v.Seq), unchanged: true}
-	if !missing {
-		f.satisfied = hasVersion(readPath(q.Path), v.Stat)
-	} else if x.matchesAbsence(readPath(q.Path), f.at) {
-		done(err)
-		return
-	}
-	// Return the result without waiting for the cache if the cache has no watch events to deliver
-	// first: either it has no watches, or the session's watches are set on the member, which has
-	// already sent their events.
-	if !t.mirror.hub.Any() || q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
-		x.addBarrier(f)
-		done(err)
-		return
-	}
-	f.notify = func() { done(err) }
-	f.onTimeout = func() {
-		done(&tiers.OpError{Op: "read", Path: q.Path, Err: fmt.Errorf(
-			"%w: timed out waiting for the znode's pending watch events to be delivered",
-			tiers.ErrUnavailable)})
-	}
-	x.addBarrier(f)
+// awaitsLoad reports whether a Read that has missed the cache waits for its subtree to be loaded.
+// A watcher with watches both in the cache and at the member would be notified of a change twice,
+// and a relay without a member can serve a read only through the cache.
+func (t *Tier) awaitsLoad(q *tiers.Query, c *tiers.Contract) bool {
+	return !c.Linearizable && (q.Watch != nil && !t.armsAtMember(q) || t.up.FeedsOnly())
 }
 
 // Follow serves q from the cache if the session has no earlier request in flight, and from the
@@ -296,7 +185,8 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	t.marks.beginRead(ctx, q.Session)
 	first := t.isNext(q.Session, &c, after) // before the mark, which must include earlier results
 	if seen := t.marks.of(q.Session); first && len(seen.open) == 0 {
-		if v, ok, err := t.read(ctx, &q, &c, &seen); ok {
+		attempt := readAttempt{contract: c, seen: seen}
+		if v, verdict, err := t.decideRead(ctx, &q, &attempt); verdict == useCache {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
 		if !c.Linearizable && cacheable(&q) {
@@ -335,46 +225,6 @@ func (t *Tier) followBypass(
 		err = t.finishBypass(&q, &c, &r.View, err)
 		turn.finish(err)
 		p.Complete(r, err)
-	})
-	return p
-}
-
-// followMember sends a Follow to the member, and falls back to the cache if that is unavailable.
-func (t *Tier) followMember(
-	ctx context.Context, q tiers.Query, after *tiers.Pending,
-) *tiers.Pending {
-	c := t.up.Contract(q.Path)
-	keep := t.keepsWatch(&q)
-	place := t.placeRead(&q, &c, after != nil)
-	holder := t.isHolder(ctx, &q)
-	seen := t.marks.of(q.Session).zxid
-	in := t.followUpstream(ctx, q, after, place.writes, holder)
-	p := tiers.Relay(in)
-	in.Then(func(r tiers.Receipt, err error) {
-		heard := time.Now()
-		err = t.checkDeletion(&q, &c, seen, &r.View, err)
-		complete := func() {
-			t.observeRead(&q, &c, &r.View, err, func(err error) {
-				err = t.finishRead(&q, &c, &r.View, err, heard, keep)
-				place.turn.finish(err)
-				p.Complete(r, err)
-			})
-		}
-		if !t.mayReadOffline(&q, failureOf(&r.View, err)) || !t.keepsOrder(&q, place) {
-			complete()
-			return
-		}
-		t.mirror.work.Go(func() {
-			t.loadOffline(t.mirror.ctx, &q)
-			if t.awaitPlace(&q, place) {
-				if v, ok, err := t.readOffline(&q, holder); ok && t.keepsOrder(&q, place) {
-					place.turn.finish(err)
-					p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
-					return
-				}
-			}
-			complete()
-		})
 	})
 	return p
 }

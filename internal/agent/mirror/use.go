@@ -84,6 +84,16 @@ func (t *Tier) use(path string) *Copy {
 	return nil
 }
 
+// recordMisses calls recordMiss for each path that q reads.
+func (t *Tier) recordMisses(q *tiers.Query) {
+	if q.Want != tiers.WantParts {
+		t.recordMiss(q.Path, q.Watch != nil)
+	}
+	for _, p := range q.Parts {
+		t.recordMiss(p.Path, false)
+	}
+}
+
 // recordMiss handles a read that the cache could not serve. A subtree starts being cached on its
 // second recent miss, or on the first if the read sets a watch. With a disk cache, it is always
 // cached on the first miss, because the process may need it after a restart.
