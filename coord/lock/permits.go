@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locknames"
+
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
@@ -155,7 +157,7 @@ func (p *permitPool) count(
 		switch path := p.pool + "/" + name; {
 		case p.verified[path], p.curator && strings.Contains(name, "lease-"):
 			used++
-		case !p.curator && kazooPermit.MatchString(name):
+		case !p.curator && locknames.KazooPermit.MatchString(name):
 			unverified = append(unverified, tiers.Part{Path: path, Want: tiers.WantStat})
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
@@ -238,7 +240,7 @@ func TestSurveyListsLocksOnReadonlyRoute(t *testing.T) {
 		held, err := lock.New(c.current, path).Acquire(c.ctx)
 		c.check(nil, err)
 		polltest.Until(c.T, "the lock is listed", replicaLag, 10*replicaLag, func() bool {
-			all, err := lock.Survey(c.ctx, c.client.Tier(), slices.Values([]string{held.Path()}))
+			all, err := locksurvey.List(c.ctx, c.client.Tier(), slices.Values([]string{held.Path()}))
 			return err == nil && len(all) == 1 && all[0].Holders[0].Znode == held.Path()
 		})
 	})

@@ -1,6 +1,9 @@
 package locknames
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
 
 // Mode is the access that a contender requests, according to the name of its znode.
 //
@@ -52,3 +55,7 @@ func Parse(name string) (mode Mode, sequence int64) {
 	}
 	return mode, sequence
 }
+
+// KazooPermit matches the znode name of a semaphore's permit in kazoo's layout. It has a numeric
+// suffix if its holder has several permits.
+var KazooPermit = regexp.MustCompile(`^([0-9a-f]{32})(-\d+)?$`)

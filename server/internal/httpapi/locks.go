@@ -13,8 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/divergence"
@@ -258,7 +259,7 @@ func (l *Locks) survey(
 	candidates.omitStaleRoutes(ctx)
 
 	tier := tiers.As(candidates.tier, caller...)
-	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
+	found, err := locksurvey.List(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
 		return lockSurvey{}, withoutPath("list the locks", err)
 	}
@@ -267,7 +268,7 @@ func (l *Locks) survey(
 		return lockSurvey{}, err
 	}
 
-	describe := func(list []lock.Claimant) []api.Claimant {
+	describe := func(list []locksurvey.Claimant) []api.Claimant {
 		some := []api.Claimant{}
 		for _, c := range list[:min(len(list), maxClaimants)] {
 			some = append(some, api.Claimant{

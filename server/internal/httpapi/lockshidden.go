@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -24,7 +25,7 @@ type lockVisibility struct {
 }
 
 // checkVisibility reads the ACLs that decide whether the given locks are hidden from t.
-func checkVisibility(ctx context.Context, t tiers.Tier, all []lock.Standing) (_ lockVisibility, err error) {
+func checkVisibility(ctx context.Context, t tiers.Tier, all []locksurvey.Standing) (_ lockVisibility, err error) {
 	read := func(path string, want tiers.Want) (acl []tiers.ACL, denied bool) {
 		v, readErr := t.Read(ctx, tiers.Query{Path: path, Want: want, Prefix: true})
 		if batch.Failed(readErr) {

@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
@@ -91,9 +92,9 @@ func listReadableGroups(
 	}
 	required.omitStaleRoutes(ctx)
 
-	var znodes []lock.Standing
+	var znodes []locksurvey.Standing
 	for _, path := range required.paths {
-		znodes = append(znodes, lock.Standing{Path: path})
+		znodes = append(znodes, locksurvey.Standing{Path: path})
 	}
 	visibility, err := checkVisibility(ctx, t, znodes)
 	if err != nil {

@@ -5,9 +5,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
@@ -151,9 +152,9 @@ func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 			continue
 		}
 		// Scrapers have no credentials, so a label requires every ancestor to be public too.
-		var required []lock.Standing
+		var required []locksurvey.Standing
 		for path := g.path + tableSuffix; path != "/"; path = tiers.ParentPath(path) {
-			required = append(required, lock.Standing{Path: path})
+			required = append(required, locksurvey.Standing{Path: path})
 		}
 		label := ""
 		if v, err := checkVisibility(ctx, tree, required); err == nil && len(v.blockers) == 0 {

@@ -8,7 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/locksurvey"
+
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
@@ -103,7 +104,7 @@ func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	defer cancel()
 	view := asCaller(r, tree)
 	// Hide the shard group as /v1/locks hides a lock.
-	visibility, err := checkVisibility(ctx, view.Tier(), []lock.Standing{{Path: path}})
+	visibility, err := checkVisibility(ctx, view.Tier(), []locksurvey.Standing{{Path: path}})
 	if err != nil {
 		return nil, err
 	}

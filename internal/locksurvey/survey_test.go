@@ -1,4 +1,4 @@
-package lock
+package locksurvey
 
 import (
 	"slices"
@@ -43,7 +43,7 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 			Data: []byte(strings.Repeat("ü", 150))})
 	}
 	gone := "/none/lock-0000000001"
-	found, err := Survey(t.Context(), tier, slices.Values(append(all, gone)))
+	found, err := List(t.Context(), tier, slices.Values(append(all, gone)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 		t.Errorf("found %q, want %q", got, want)
 	}
 	tier.SetUnavailable(tiers.ErrUnavailable)
-	if _, err := Survey(t.Context(), tier, slices.Values(all)); err == nil {
+	if _, err := List(t.Context(), tier, slices.Values(all)); err == nil {
 		t.Error("Survey of an unavailable tier succeeded, want an error")
 	}
 }

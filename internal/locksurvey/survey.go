@@ -1,4 +1,5 @@
-package lock
+// Package locksurvey lists the holders and waiters of locks, for operators.
+package locksurvey
 
 import (
 	"cmp"
@@ -16,7 +17,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Standing lists the holders and waiters of one lock, as returned by [Survey].
+// Standing lists the holders and waiters of one lock, as returned by [List].
 type Standing struct {
 	Path string
 	// Holders contains the exclusive holder, all current readers, or all holders of semaphore
@@ -32,8 +33,8 @@ type Claimant struct {
 	Znode   string // path of the client's znode
 	Session tiers.SessionID
 	Since   time.Time // when the client requested the lock, by the Raft leader's clock
-	// Name is the znode's data, truncated to 200 bytes. This package and kazoo store the
-	// [Identifier] there, and Curator stores the host's address. It is often empty.
+	// Name is the znode's data, truncated to 200 bytes. Package lock and kazoo store the
+	// contender's identifier there, and Curator stores the host's address. It is often empty.
 	Name  string
 	Reads bool // the client requested a read lock
 }
@@ -41,12 +42,12 @@ type Claimant struct {
 // maxClaimantName is the maximum length of Claimant.Name, in bytes.
 const maxClaimantName = 200
 
-// Survey finds the lock contenders among the given ephemeral znode paths, and returns the holders
+// List finds the lock contenders among the given ephemeral znode paths, and returns the holders
 // and waiters of each lock, sorted by path. It recognizes the mutexes, read-write locks, elections
-// and semaphores of this package, kazoo, Curator and go-zookeeper on strong and readonly routes,
+// and semaphores of package lock, kazoo, Curator and go-zookeeper on strong and readonly routes,
 // and ignores other znodes. It reads each contender once from the member's replica, without
 // contacting the leader. Errors are those of Tier.Read.
-func Survey(
+func List(
 	ctx context.Context, t tiers.Tier, ephemerals iter.Seq[string],
 ) ([]Standing, error) {
 	s := survey{tier: tiers.Uncached(t), at: make(map[string]*lockZnodes)}
@@ -69,7 +70,7 @@ func Survey(
 	return all, nil
 }
 
-// survey holds the state of one call to Survey.
+// survey holds the state of one call to List.
 type survey struct {
 	tier tiers.Tier
 	at   map[string]*lockZnodes // keyed by the path of the lock or semaphore
@@ -82,12 +83,8 @@ type lockZnodes struct {
 	kazoo   bool              // the permits have kazoo-style names, which other recipes also use
 }
 
-// These patterns match the znode names of semaphore permits. A kazoo-style name has a numeric
-// suffix if its holder has several permits.
-var (
-	kazooPermit   = regexp.MustCompile(`^([0-9a-f]{32})(-\d+)?$`)
-	curatorPermit = regexp.MustCompile(`^(_c_[0-9a-f-]+-lease-)\d{10}$`)
-)
+// curatorPermit matches the znode name of a semaphore's permit in Curator's layout.
+var curatorPermit = regexp.MustCompile(`^(_c_[0-9a-f-]+-lease-)\d{10}$`)
 
 const (
 	kazooTurn                  = "-__lock__"
@@ -104,13 +101,13 @@ func (s *survey) classify(path string) {
 		s.znodesOf(dir).queue = append(s.znodesOf(dir).queue, path)
 		return
 	}
-	for _, pattern := range []*regexp.Regexp{kazooPermit, curatorPermit} {
+	for _, pattern := range []*regexp.Regexp{locknames.KazooPermit, curatorPermit} {
 		if m := pattern.FindStringSubmatch(name); m != nil {
 			if pattern == curatorPermit {
 				dir = strings.TrimSuffix(dir, curatorLeases)
 			}
 			c := s.znodesOf(dir)
-			c.permits[m[1]], c.kazoo = path, pattern == kazooPermit
+			c.permits[m[1]], c.kazoo = path, pattern == locknames.KazooPermit
 		}
 	}
 }
