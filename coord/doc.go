@@ -79,8 +79,7 @@
 //     dependency cycles among them. ready.go decides when the member can serve, and stop.go shuts
 //     it down.
 //  3. Read assembleChain in chain.go, which lists the stages that a request crosses. One of them is
-//     validate.go, which applies the validation rules. The counterpart for a standalone agent is
-//     agentChain in package server.
+//     validate.go, which applies the validation rules.
 //  4. Read replicated.go, which connects the session table in internal/sessions to the strong and
 //     eventual tiers. docs/internals/sessions.md explains the design.
 //  5. Read routes.go and changeroutes.go. Package internal/routing keeps the routes equal on all

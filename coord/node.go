@@ -131,7 +131,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.tier, n.sessions = n.backend.access()
 	n.entry = &apptier.Entry{
 		Node: n, Conn: n.backend.agentConn(), Startup: n.backend, Log: n.logs,
-		Turns: cfg.turns, ExpiringAgents: n.expiringAgents, Followers: n.followers,
+		Turns: cfg.turns, ExpiringAgents: n.expiringAgents,
 	}
 	if cfg.Role != Agent {
 		n.entry.Cluster = queryCluster{cfg.queries, n}
@@ -144,6 +144,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.entry.Sessions = n.sessionDirectory
 	own := sessioninfo.Label(n.sessions, describeProcess(&cfg, n.backend))
 	n.own = session.NewKeeper("node "+n.name, n.tier, simhook.Sessions(cfg.Network, own), n.log)
+	n.sessions = hostedSessions(n)
 	return n, nil
 }
 

@@ -137,7 +137,7 @@ func (c *aclFixture) zkClient(tier tiers.Tier, s tiers.Sessions, user aclUser) s
 	listener, err := c.net.Host("10.0.3.1").Listen("10.0.3.1:0")
 	c.must(err)
 	server, err := zkcompat.Listen(zkcompat.Config{Listen: listener, Tier: tier, Sessions: s,
-		SessionsWait: true, SuperDigest: asOperator.digest().ID, Logger: testLogger("zk")})
+		SuperDigest: asOperator.digest().ID, Logger: testLogger("zk")})
 	c.must(err)
 	conn, events, err := zk.Connect([]string{listener.Addr().String()}, time.Minute,
 		zk.WithLogInfo(false),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,6 +18,8 @@ func (m *member) gate() *limits.Gate {
 	}
 	return &m.defaultGate
 }
+
+var _ gate.Owner = (*member)(nil)
 
 // DefaultGate returns the gate that the member keeps in sync with the cluster, or nil if the
 // application has set Config.Limits. Package server throttles its own clients with the same gate,

@@ -26,7 +26,6 @@ import (
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/trafficprom"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // adminAPI holds the handlers of the admin API that need a node. They respond with 503 until then.
@@ -319,18 +318,6 @@ func (s *Server) status() (status admin.Status) {
 		status.Connections, status.Outstanding = c.Connections, c.Outstanding
 	}
 	return status
-}
-
-// serverInfo provides the data for ZooKeeper's four-letter words.
-func (s *Server) serverInfo() zkcompat.ServerInfo {
-	build := buildinfo.Read()
-	info := zkcompat.ServerInfo{
-		Version: strings.ReplaceAll(build.Version, "+", "-"), Built: build.Time, Started: s.started,
-	}
-	if s.actsAsMember() {
-		return s.member.serverInfo(info)
-	}
-	return s.agent.serverInfo(info)
 }
 
 // traffic returns the counters of the client listener.

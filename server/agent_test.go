@@ -6,6 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/zkhost"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,8 +15,8 @@ func TestNodeWithAgentRoleReportsMemberAndItsWatches(t *testing.T) {
 	member := openNode(t, memberConfig(t))
 	node := openNode(t, coord.Config{Role: coord.Agent, Join: []string{member.Addr().String()}})
 	backend, watcher := start(t, node, Config{}).agent, notify.NewSignal()
-	zk := backend.zkConfig(backend.current(), "")
-	_, err := zk.Tier.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantData,
+	zk := zkhost.New(node.Tier(), nil)
+	_, err := node.Tier().Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantData,
 		Watch: &tiers.WatchSpec{Watcher: watcher, Scope: tiers.ScopeData}})
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/internal/zkhost"
 )
 
 // learnerCounts holds the counts of the AdminServer commands "monitor" and "observers".
@@ -134,7 +135,7 @@ func TestDemotedMemberReportsThatItHasNoVote(t *testing.T) {
 			})
 			polltest.UntilNoError(t, "the mode "+step.mode, time.Second, 10*time.Second, func() error {
 				_, votes := entryOf(node).Sessions().Member()
-				if got := mode(node.Status()); got != step.mode || votes != (got == "follower") {
+				if got := zkhost.New(node.Tier(), nil).Info().Mode; got != step.mode || votes != (got == "follower") {
 					return fmt.Errorf("mode = %s, and receives all heartbeats = %v", got, votes)
 				}
 				return nil

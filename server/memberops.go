@@ -123,32 +123,6 @@ func (v *memberBackend) verify(ctx context.Context, maxPaths int) (*admin.Compar
 	return node.CompareMembers(ctx, maxPaths)
 }
 
-// disconnectOnQuarantine disconnects all ZooKeeper clients once if the member is quarantined.
-// Read-only mode would keep read-only clients connected, although their watches no longer fire.
-func (v *memberBackend) disconnectOnQuarantine(ctx context.Context, node *coord.Node) {
-	for {
-		changed := node.ReadOnlyChanged()
-		var poll <-chan time.Time
-		if node.ReadOnly() {
-			poll = time.After(time.Second) // a quarantine does not signal if the mode is unchanged
-			if c := node.Status().Checksum; c != nil && c.State == divergence.Diverged {
-				break
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-poll:
-		}
-	}
-	v.quarantined.Store(true) // before SendAway, so that no read-only connection remains
-	if clients := v.srv.clients.Load(); clients != nil {
-		v.srv.log.Info("this member is quarantined: disconnecting clients so that they fail over",
-			"clients", clients.SendAway())
-	}
-}
-
 // changeMember implements POST /v1/members/{name}.
 func (v *memberBackend) changeMember(ctx context.Context, name, change string, force bool) error {
 	node, err := v.opened()

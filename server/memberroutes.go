@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
@@ -65,33 +64,6 @@ func (v *memberBackend) changeRoutes(
 	return a, nil
 }
 
-// followRoutes applies route changes to the ZooKeeper server. It disconnects the clients if a
-// change hides znodes, so that they reread those paths and set their watches again. A move keeps
-// the znodes and transfers the watches, so it needs no such disconnect.
-func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
-	rerouted, hidden := node.Rerouted(), node.ZnodesHidden()
-	for {
-		// Read the routes after subscribing, so that no change is missed. That includes a change
-		// since zkConfig has read them.
-		if clients := v.srv.clients.Load(); clients != nil {
-			clients.SetMajorityOnly(allNeedQuorum(node.Settings().Routes))
-		}
-
-		select {
-		case <-ctx.Done():
-			return
-		case <-rerouted:
-			rerouted = node.Rerouted()
-		case <-hidden:
-			hidden = node.ZnodesHidden()
-			if clients := v.srv.clients.Load(); clients != nil {
-				v.srv.log.Info("routes changed: disconnecting clients so that they reread data and reset their watches", "clients",
-					clients.SendAway())
-			}
-		}
-	}
-}
-
 // adminRoutes converts routes for the admin API.
 func adminRoutes(from []coord.Route) (routes []admin.Route) {
 	for _, r := range from {
@@ -106,9 +78,4 @@ func adminRoutes(from []coord.Route) (routes []admin.Route) {
 		routes = append(routes, t)
 	}
 	return routes
-}
-
-// allNeedQuorum reports whether every route needs a quorum.
-func allNeedQuorum(routes []coord.Route) bool {
-	return !slices.ContainsFunc(routes, func(r coord.Route) bool { return r.Tier != coord.TierStrong })
 }

@@ -13,17 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 )
 
-func TestAllNeedQuorumOnlyWithStrongRoutes(t *testing.T) {
-	strong := []coord.Route{
-		{Prefix: "/", Tier: coord.TierStrong}, {Prefix: "/locks", Tier: coord.TierStrong},
-	}
-	for want, routes := range map[bool][]coord.Route{true: strong, false: coord.DefaultRoutes()} {
-		if got := allNeedQuorum(routes); got != want {
-			t.Errorf("allNeedQuorum(%v) = %v, want %v", routes, got, want)
-		}
-	}
-}
-
 // startHook is a FileSync that calls a function while the server attaches to its node.
 type startHook struct {
 	noFileSync

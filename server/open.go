@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -17,12 +16,10 @@ import (
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
-	"github.com/strata-coord/strata/internal/fdbudget"
-	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // OpenNode opens a node with [coord.Open] and serves it. The admin API is available from the start
@@ -181,8 +178,7 @@ func (s *Server) adopt(node Node) error {
 // defaultGateOf returns the gate with which a voter or replica enforces the cluster's rate limits.
 // It returns nil for other roles, and if the application has set coord.Config.Limits.
 func defaultGateOf(n *coord.Node) *limits.Gate {
-	backend := entryOf(n).Startup
-	if m, ok := backend.(interface{ DefaultGate() *limits.Gate }); ok {
+	if m, ok := entryOf(n).Startup.(gate.Owner); ok {
 		return m.DefaultGate()
 	}
 	return nil
@@ -199,32 +195,18 @@ func (s *Server) attachNode(node *coord.Node) error {
 	s.api.locks.Start(httpapi.MemberContenders(node))
 	s.api.holder.Start(s.running, node, node.Sessions().(tiers.SafeSessions))
 	s.api.limits.Start(waitingNode{own})
-	err := s.attach(attachment{
-		tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir),
-		zk: s.member.zkConfig(node),
-	})
-	if err == nil {
-		s.work.Go(func() { s.member.followRoutes(s.running, node) })
-		s.work.Go(func() { s.member.disconnectOnQuarantine(s.running, node) })
-	}
-	return err
+	return s.attach(attachment{tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir)})
 }
 
 func (s *Server) attachAgent(owner agentOwner) error {
 	a := &agentNode{owner, agentconn.Of(owner)}
-	dir := cmp.Or(s.cfg.Dir, a.conn.Dir())
-	s.agent.open(a)
+	s.agent.node.Store(a)
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
-	s.api.holder.Start(s.running, owner, a.conn.Sessions()) // no member knows offlineSessions
+	s.api.holder.Start(s.running, owner, a.conn.Sessions())
 	s.api.limits.Gate.Behind(a.conn.From)
 	s.api.limits.Start(owner)
-	zk := s.agent.zkConfig(a, dir)
-	zk.Server = s.serverInfo
-	if s.zkListener != nil || s.zkTLSListener != nil {
-		zk.InheritsACLs = s.followACLInheritance(owner)
-	}
-	return s.attach(attachment{tree: owner, own: owner, dir: dir, zk: zk})
+	return s.attach(attachment{tree: owner, own: owner, dir: cmp.Or(s.cfg.Dir, a.conn.Dir())})
 }
 
 // attachment holds the parts of a member or an agent that the server's listeners need.
@@ -232,7 +214,6 @@ type attachment struct {
 	tree config.Node        // serves requests on behalf of clients
 	own  discoveryhttp.Node // serves the server's own reads and watches
 	dir  string             // empty if registrations and shard groups are not stored
-	zk   zkcompat.Config
 }
 
 // attach starts every component that needs a node. shutDown stops them.
@@ -264,47 +245,8 @@ func (s *Server) attach(a attachment) error {
 		return err
 	}
 	s.cfg.FileSync.Start(a.own)
-	if err := s.serveZK(a.zk); err != nil {
+	if err := s.serveZK(a.tree, a.dir); err != nil {
 		return err
 	}
 	return s.serveDNS(a.own)
-}
-
-// serveZK starts the ZooKeeper listeners. c holds the role-specific fields.
-func (s *Server) serveZK(c zkcompat.Config) error {
-	if s.zkListener == nil && s.zkTLSListener == nil {
-		return nil
-	}
-	zk := &s.cfg.ZK
-	c.Listen, c.Logger, c.FourLetterWords = s.zkListener, s.log, zk.FourLetterWords
-	if s.zkIPv6Listener != nil {
-		c.Listen = &netlisten.Localhost{Listener: s.zkListener, IPv6: s.zkIPv6Listener}
-	}
-	c.Traffic, c.Gate = s.api.requests.Sink, s.api.limits.Gate
-	c.MaxFrame, c.MaxPerAddress = int(zk.MaxFrame), zk.MaxPerAddress
-	c.MaxConnections, c.MaxMemory = s.maxConnections(), int(zk.ClientMemory)
-	s.zkAuth.apply(&c, s.zkTLSListener)
-	if _, known := openFiles(); known {
-		c.Listen = fdbudget.Listener{Listener: c.Listen, Budget: s.admin.waiting.descriptors}
-	}
-	clients, err := zkcompat.Listen(c)
-	if err != nil {
-		return fmt.Errorf("serve ZooKeeper clients: %w", err)
-	}
-	s.clients.Store(clients)
-	return nil
-}
-
-// closeZK closes the ZooKeeper listeners and their connections.
-func (s *Server) closeZK(ctx context.Context) error {
-	if clients := s.clients.Load(); clients != nil {
-		return clients.Close(ctx)
-	}
-	var errs []error
-	for _, l := range []net.Listener{s.zkListener, s.zkIPv6Listener, s.zkTLSListener} {
-		if l != nil {
-			errs = append(errs, l.Close())
-		}
-	}
-	return errors.Join(errs...)
 }

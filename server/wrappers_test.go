@@ -11,11 +11,5 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type: "ownTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier { return ownTier{inner, new(ownWatches)} },
-	}, wrappertest.Wrapper{
-		Type: "offlineGuardTier",
-		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return offlineGuardTier{Tier: inner, offline: new(offlineSessions)}
-		},
-		HidesFeed: "a feed would reveal the member addresses that reads redact",
 	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // An ACL may have at most tiers.MaxACL entries after the auth scheme is expanded to the caller's
@@ -143,7 +142,7 @@ func TestDisabledACLSchemeErrorPrecedence(t *testing.T) {
 // the znode itself. sync, getEphemerals and the watch requests need none.
 func TestEachOpcodeRequiresItsPermission(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.SuperDigest = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 	})
 	root, super := ts.connect(), ts.connect()
@@ -238,7 +237,7 @@ func TestEachOpcodeRequiresItsPermission(t *testing.T) {
 func TestACLsAreEnforcedPerConnection(t *testing.T) {
 	t.Parallel()
 	super := "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=" // the digest of super:admin
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.SuperDigest = super })
+	ts := newTestServer(t, func(c *testConfig) { c.SuperDigest = super })
 	bob, eve := ts.connect(), ts.connect()
 	acl := func(perms int32, scheme, id string) jute.ACL {
 		return jute.ACL{Perms: perms, Scheme: jute.NullString{S: scheme, Valid: true}, ID: id}

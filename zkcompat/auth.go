@@ -92,16 +92,15 @@ type login struct {
 
 type loginState struct {
 	exchange SASLExchange // nil until the client's first SASL token
-	logouts  []func()     // returned by Config.Login
+	logouts  []func()     // returned by Host.Login
 }
 
 // addDigest adds the identity of a "USER:PASSWORD" credential to the connection.
 func (l *login) addDigest(c *conn, credential string) bool {
-	cfg := &c.srv.cfg
-	who := cfg.digest.Login(credential)
-	if cfg.Login != nil && !slices.Contains(c.out.caller, who) {
+	host, who := &c.srv.host, c.srv.cfg.digest.Login(credential)
+	if host.Login != nil && !slices.Contains(c.out.caller, who) {
 		l.state = cmp.Or(l.state, new(loginState))
-		l.state.logouts = append(l.state.logouts, cfg.Login(who, identity.Password(credential)))
+		l.state.logouts = append(l.state.logouts, host.Login(who, identity.Password(credential)))
 	}
 	return c.authenticate(who)
 }

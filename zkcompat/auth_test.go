@@ -12,7 +12,7 @@ import (
 )
 
 func enforceAuth(schemes ...string) option {
-	return func(c *zkcompat.Config) { c.EnforceAuth = schemes }
+	return func(c *testConfig) { c.EnforceAuth = schemes }
 }
 
 func scheme(s string) jute.NullString { return jute.NullString{S: s, Valid: true} }
@@ -117,14 +117,14 @@ func TestListenRejectsInvalidAuthConfig(t *testing.T) {
 	for want, o := range map[string]option{
 		`"ip"`: enforceAuth("ip"), "sasl is enforced but not configured": enforceAuth("digest",
 			"sasl"), "x509 is enforced but not configured": enforceAuth("x509"),
-		"SASL.Users":           func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{} },
-		"openssl":              func(c *zkcompat.Config) { c.SuperDigest = "super:admin" },
-		"invalid super digest": func(c *zkcompat.Config) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
+		"SASL.Users":           func(c *testConfig) { c.SASL = &zkcompat.SASL{} },
+		"openssl":              func(c *testConfig) { c.SuperDigest = "super:admin" },
+		"invalid super digest": func(c *testConfig) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
 	} {
 		ts := newTestServer(t)
-		cfg := zkcompat.Config{Listen: stubListener{}, Tier: ts.sessions.Tier(), Sessions: ts.sessions}
+		cfg := testConfig{Config: zkcompat.Config{Listen: stubListener{}, Tier: ts.sessions.Tier(), Sessions: ts.sessions}}
 		o(&cfg)
-		if _, err := zkcompat.Listen(cfg); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := cfg.listen(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Listen() = %v, want an error containing %q", err, want)
 		}
 	}

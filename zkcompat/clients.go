@@ -8,16 +8,13 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // clients tracks a server's open connections and enforces the connection limits.
 type clients struct {
-	srv         *Server             // constant
-	descriptors *semaphore.Weighted // shared with other listeners, or nil; constant
+	srv *Server // constant
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}     // guarded by mu
@@ -102,7 +99,7 @@ func (a *clients) add(c *conn) error {
 	case o != nil && a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
 		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close some, or raise the limit", o.n,
 			c.remote)
-	case a.descriptors != nil && !a.descriptors.TryAcquire(1):
+	case a.srv.host.Descriptors != nil && !a.srv.host.Descriptors.TryAcquire(1):
 		return fmt.Errorf("%w: %d connections are open, and other clients use the remaining file descriptors: add members, or raise the open-file limit", errFull, len(a.conns))
 	case o == nil:
 		o = &origin{caller: []tiers.Identity{identity.Address(c.remote.String())}}
@@ -129,8 +126,8 @@ func (a *clients) remove(c *conn) {
 		return // the connection was replaced by a stream
 	}
 	delete(a.conns, c)
-	if a.descriptors != nil {
-		a.descriptors.Release(1)
+	if a.srv.host.Descriptors != nil {
+		a.srv.host.Descriptors.Release(1)
 	}
 	if o := a.from[c.remote]; o.n == 1 {
 		delete(a.from, c.remote)

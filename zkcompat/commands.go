@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -29,7 +30,7 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 		func(*console) Fields { return Fields{{"initial_configuration", nil}} },
 	),
 	"is_read_only": fields(
-		func(o *console) Fields { return Fields{{"read_only", o.srv.cfg.ReadOnly()}} },
+		func(o *console) Fields { return Fields{{"read_only", o.srv.host.ReadOnly()}} },
 	),
 	"last_snapshot": fields((*console).lastSnapshot),
 	"leader":        (*console).leader,
@@ -86,7 +87,7 @@ func refused(cause string) func(*console, func(string) string) (Fields, error) {
 }
 
 func (o *console) confFields() Fields {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	fs := Fields{{"client_port", portOf(o.srv.cfg.Listen)}}
 	if o.srv.cfg.TLS != nil && o.srv.cfg.TLS.Listen != nil {
 		fs.add("secure_client_port", portOf(o.srv.cfg.TLS.Listen))
@@ -103,8 +104,8 @@ func (o *console) confFields() Fields {
 }
 
 func (o *console) dirFields() Fields {
-	i := o.srv.cfg.Server()
-	return Fields{{"datadir_size", i.DataDirSize}, {"logdir_size", i.LogDirSize}}
+	i := o.srv.info()
+	return Fields{{"datadir_size", i.DataDirSize}, {"logdir_size", i.DataDirSize}}
 }
 
 func (o *console) connectionFields() Fields {
@@ -150,7 +151,7 @@ func connectionOf(c *conn) Fields {
 }
 
 func (o *console) serverStats() Fields {
-	i, st := o.srv.cfg.Server(), o.srv.Stats()
+	i, st := o.srv.info(), o.srv.Stats()
 	sizes := Fields{
 		{"last_buffer_size", o.srv.totals.lastSize.Load()},
 		{"min_buffer_size", o.srv.totals.minSize.Load()},
@@ -158,7 +159,7 @@ func (o *console) serverStats() Fields {
 	}
 	return Fields{
 		{"version", i.version()},
-		{"read_only", o.srv.cfg.ReadOnly()},
+		{"read_only", o.srv.host.ReadOnly()},
 		{
 			"server_stats",
 			Fields{
@@ -168,7 +169,7 @@ func (o *console) serverStats() Fields {
 				{"client_response_stats", sizes},
 				{"uptime", i.uptime()},
 				{"data_dir_size", i.DataDirSize},
-				{"log_dir_size", i.LogDirSize},
+				{"log_dir_size", i.DataDirSize},
 				{"provider_null", o.srv.cfg.Ready() != nil},
 				{"server_state", i.mode()},
 				{"last_processed_zxid", int64(i.Zxid)},
@@ -197,7 +198,7 @@ func (o *console) watchFields() Fields {
 }
 
 func (o *console) lastSnapshot() Fields {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	at := int64(0)
 	if !i.SnapshotTime.IsZero() {
 		at = i.SnapshotTime.Unix()
@@ -206,7 +207,7 @@ func (o *console) lastSnapshot() Fields {
 }
 
 func (o *console) leader(func(string) string) (Fields, error) {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	if i.LeaderAddress == "" {
 		return nil, errors.New("server is not initialized")
 	}
@@ -223,29 +224,17 @@ func (o *console) leader(func(string) string) (Fields, error) {
 
 // observers implements the "observers" command. On the leader, it lists the synced non-voters.
 func (o *console) observers() Fields {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	list := []Fields{}
 	if i.Mode == "leader" {
-		synced := o.syncedFilter()
 		for _, v := range parseServerLines(i.Membership) {
-			if v.kind == "observer" && synced(v.id) {
+			id, _ := strconv.ParseInt(v.id, 10, 64) // no server has the ID 0
+			if v.kind == "observer" && slices.Contains(i.Synced, id) {
 				list = append(list, Fields{{"id", v.id}, {"address", v.peer}})
 			}
 		}
 	}
 	return Fields{{"synced_observers", i.SyncedObservers}, {"observers", list}}
-}
-
-// syncedFilter returns a function that reports whether the server with a decimal ID is synced.
-func (o *console) syncedFilter() func(id string) bool {
-	if o.srv.cfg.SyncedServers == nil {
-		return func(string) bool { return true }
-	}
-	synced := make(map[string]bool)
-	for _, id := range o.srv.cfg.SyncedServers() {
-		synced[strconv.FormatInt(id, 10)] = true
-	}
-	return func(id string) bool { return synced[id] }
 }
 
 // serverLine is a parsed "server.N=..." line of /zookeeper/config.
@@ -271,7 +260,7 @@ func parseServerLines(membership string) (vs []serverLine) {
 
 func (o *console) votingView() Fields {
 	current := Fields{}
-	for _, v := range parseServerLines(o.srv.cfg.Server().Membership) {
+	for _, v := range parseServerLines(o.srv.info().Membership) {
 		if v.kind != "participant" {
 			continue
 		}
@@ -288,7 +277,7 @@ func (o *console) votingView() Fields {
 // zabState reports Raft's state in the terms of ZooKeeper's Zab protocol. The Raft term serves as
 // the epoch, and the zxid as the counter.
 func (o *console) zabState() Fields {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	state := ""
 	if i.Mode == "leader" || i.Mode == "follower" || i.Mode == "observer" {
 		state = "broadcast"
@@ -314,7 +303,7 @@ func (o *console) traceMaskCommand(arg func(string) string) (Fields, error) {
 // environment returns the same keys as ZooKeeper's "environment" command. The keys for the Java
 // runtime describe the Go runtime instead.
 func (o *console) environment() (fs Fields) {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	host, _ := os.Hostname() // an unknown host name is reported as empty
 	dir, _ := os.Getwd()
 	var m runtime.MemStats

@@ -32,7 +32,7 @@ var errValueLost = fmt.Errorf("%w: a delete was dropped, because an earlier read
 // trackValueRead records s, which has just been queued, if it reads a value at an agent. Callers
 // hold mu.
 func (o *output) trackValueRead(s *slot) {
-	if o.conn == nil || !o.conn.srv.cfg.SessionsWait {
+	if o.conn == nil || !o.conn.srv.host.Agent {
 		return
 	}
 	if s.op == jute.OpGetData || s.op == jute.OpMultiRead {
@@ -69,7 +69,7 @@ func (o *output) finishValueReads() {
 // lastUnsentValue returns the seq of the latest unsent read of a value that ops delete, or 0 if
 // there is none.
 func (c *conn) lastUnsentValue(ops []tiers.Op) uint64 {
-	if !c.srv.cfg.SessionsWait {
+	if !c.srv.host.Agent {
 		return 0
 	}
 	deleted := make(map[string]bool)

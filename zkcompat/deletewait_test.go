@@ -9,7 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 func multiOf(op jute.Opcode, parts ...jute.NodeOp) request {
@@ -66,7 +65,7 @@ func TestDeleteWaitsUntilItsValueIsSent(t *testing.T) {
 				c.expectRecords(first, 1, want)
 				c.expectReply(c.xid, jute.CodeOK)
 				other.do(exists("/item", false), jute.CodeNoNode)
-			}, func(c *zkcompat.Config) { c.SessionsWait = !tc.member })
+			}, func(c *testConfig) { c.Agent = !tc.member })
 		})
 	}
 }
@@ -140,7 +139,7 @@ func (l lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 }
 
 func withLossyTier(replicated bool) option {
-	return func(c *zkcompat.Config) { c.Tier = lossyTier{c.Tier, replicated} }
+	return func(c *testConfig) { c.Tier = lossyTier{c.Tier, replicated} }
 }
 
 func TestDeleteFailsAfterItsReadHasFailed(t *testing.T) {

@@ -45,7 +45,7 @@ func (s *Server) closeInterrupted() {
 		ctx, cancel := context.WithTimeout(s.ctx, serviceProbeTimeout)
 		err := tiers.Sync(ctx, s.cfg.Tier, "/")
 		cancel()
-		if err != nil || s.resyncing() {
+		if err != nil || s.host.Resyncing() {
 			s.interruptions.Set()
 		} else {
 			for _, c := range s.clients.list() {
@@ -73,14 +73,14 @@ func (s *Server) followMode() {
 			return
 		case <-tick.C:
 		}
-		now, readOnly := time.Now(), s.cfg.ReadOnly()
+		now, readOnly := time.Now(), s.host.ReadOnly()
 		if s.checkModes.Swap(false) || readOnly != wasReadOnly {
 			s.closeOutdatedModes()
 		}
 		wasReadOnly = readOnly
 		s.implicit.update(now)
 		switch {
-		case !readOnly || s.cfg.SessionsWait:
+		case !readOnly || s.host.Agent:
 			outage.close()
 			outage = nil
 		case outage == nil:
@@ -105,11 +105,9 @@ func (s *Server) closeOutdatedModes() {
 	}
 }
 
-// SendAway gracefully closes all client connections and returns their number. Requests in flight
+// disconnectAll gracefully closes all client connections, and logs the message. Requests in flight
 // have up to a second to get their replies. The sessions stay alive, so the clients reconnect,
 // reread their data and set their watches again.
-func (s *Server) SendAway() (clients int) { return s.clients.leave() }
-
-// SetMajorityOnly updates Config.MajorityOnly, which indicates whether every route needs a quorum.
-// Call it when the routes change.
-func (s *Server) SetMajorityOnly(on bool) { s.majorityOnly.Store(on) }
+func (s *Server) disconnectAll(message string) {
+	s.cfg.Logger.Info(message, "clients", s.clients.leave())
+}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // pipelinedSessions gives every new session the same pipeline.
@@ -50,7 +49,7 @@ func TestWriteThatServerDropsFailsItsPipeline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			pipeline := new(tiers.Pipeline)
-			ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
+			ts := newReadOnlyCapableServer(t, func(c *testConfig) {
 				c.Sessions, c.SendOnAfter = pipelinedSessions{c.Sessions, pipeline}, time.Hour
 			})
 			ts.tier.SetReadOnly(true)

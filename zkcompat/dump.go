@@ -10,16 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/zkhost"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// SessionInfo describes a session for the four-letter word "dump".
-type SessionInfo struct {
-	ID         tiers.SessionID
-	Timeout    time.Duration // 0 if unknown
-	Heard      time.Time     // time of the client's last heartbeat; zero if unknown
-	Ephemerals []string      // sorted paths of the session's ephemeral znodes
-}
 
 // lists formats a server's sessions, connections and watches for four-letter words and AdminServer
 // commands.
@@ -31,10 +24,9 @@ const ephemeralsTimeout = 2 * time.Second
 // sessions returns the sessions that the four-letter word "dump" lists. An agent has no session
 // table, so it lists those of the connected clients, with the latest time at which each could
 // expire.
-func (l lists) sessions() []SessionInfo {
-	cfg := &l.srv.cfg
-	list := cfg.SessionList()
-	if list != nil || !cfg.SessionsWait {
+func (l lists) sessions() []zkhost.Session {
+	list := l.srv.host.SessionList()
+	if list != nil || !l.srv.host.Agent {
 		return list
 	}
 	ctx, cancel := context.WithTimeout(l.srv.ctx, ephemeralsTimeout)
@@ -42,9 +34,9 @@ func (l lists) sessions() []SessionInfo {
 	reads := make(map[tiers.SessionID]*tiers.Pending)
 	for _, c := range l.srv.clients.all() {
 		if a := c.lease.Load(); a != nil && reads[a.ID] == nil {
-			list = append(list, SessionInfo{ID: a.ID, Timeout: a.Timeout, Heard: time.Now()})
+			list = append(list, zkhost.Session{ID: a.ID, Timeout: a.Timeout, Heard: time.Now()})
 			q := tiers.Query{Want: tiers.WantEphemerals, Session: a.ID, Local: c.readOnly}
-			reads[a.ID] = cfg.Tier.Follow(ctx, q, nil)
+			reads[a.ID] = l.srv.cfg.Tier.Follow(ctx, q, nil)
 		}
 	}
 	for i := range list {
@@ -52,7 +44,7 @@ func (l lists) sessions() []SessionInfo {
 			list[i].Ephemerals = slices.Sorted(slices.Values(r.View.Children))
 		}
 	}
-	slices.SortFunc(list, func(a, b SessionInfo) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b zkhost.Session) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 
@@ -62,12 +54,12 @@ type buckets map[int64][]tiers.SessionID
 
 // expiry returns the time, in Unix milliseconds, at which the session expires unless its client
 // sends a heartbeat.
-func (l lists) expiry(x *SessionInfo) int64 {
+func (l lists) expiry(x *zkhost.Session) int64 {
 	tick := max(ms(l.srv.cfg.Tick), 1)
 	return (x.Heard.Add(x.Timeout).UnixMilli()/tick + 1) * tick
 }
 
-func (l lists) buckets(list []SessionInfo) buckets {
+func (l lists) buckets(list []zkhost.Session) buckets {
 	b := make(buckets)
 	for i := range list {
 		if x := &list[i]; x.Timeout > 0 && !x.Heard.IsZero() {
@@ -104,7 +96,7 @@ func (l lists) dump() string {
 		}
 	}
 	owners := slices.DeleteFunc(slices.Clone(list),
-		func(x SessionInfo) bool { return len(x.Ephemerals) == 0 })
+		func(x zkhost.Session) bool { return len(x.Ephemerals) == 0 })
 	fmt.Fprintf(&b, "ephemeral nodes dump:\nSessions with Ephemerals (%d):\n", len(owners))
 	for _, x := range owners {
 		fmt.Fprintf(&b, "0x%x:\n", uint64(x.ID))
@@ -118,7 +110,7 @@ func (l lists) dump() string {
 
 // dumpConnections lists connections by timeout: the session's expiry time, or the handshake
 // deadline for a connection without a session.
-func (l lists) dumpConnections(b *strings.Builder, list []SessionInfo) {
+func (l lists) dumpConnections(b *strings.Builder, list []zkhost.Session) {
 	expires := make(map[tiers.SessionID]int64)
 	for i := range list {
 		expires[list[i].ID] = l.expiry(&list[i])
@@ -167,7 +159,7 @@ type dataWatch struct {
 // watches returns the data watches of this server's connections, sorted by session and path.
 // ZooKeeper's watch listings omit child watches too.
 func (l lists) watches() (ws []dataWatch) {
-	l.srv.cfg.EachDataWatch(func(w tiers.Watcher, path string) {
+	l.srv.host.EachDataWatch(func(w tiers.Watcher, path string) {
 		if c, ok := w.(*conn); ok && c.srv == l.srv {
 			ws = append(ws, dataWatch{c.session(), path})
 		}
@@ -181,7 +173,7 @@ func (l lists) watches() (ws []dataWatch) {
 // countWatches counts the watches of this server's connections, of all scopes.
 func (l lists) countWatches() (n int) {
 	for _, c := range l.srv.clients.all() {
-		n += l.srv.cfg.WatchesOf(c)
+		n += l.srv.host.WatchesOf(c)
 	}
 	return n
 }

@@ -14,14 +14,16 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/zkhost"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
 // lastContact is when the server last received a request from the sample sessions.
 var lastContact = time.Date(2026, 11, 23, 4, 7, 29, 0, time.UTC)
 
-func sampleSessions() []zkcompat.SessionInfo {
-	return []zkcompat.SessionInfo{
+func sampleSessions() []zkhost.Session {
+	return []zkhost.Session{
 		{ID: 0x11, Timeout: 4 * time.Second, Heard: lastContact, Ephemerals: []string{"/a", "/services/b"}},
 		{ID: 0x12, Timeout: 4 * time.Second, Heard: lastContact.Add(time.Second - time.Millisecond)},
 		{ID: 0x13, Timeout: 10 * time.Second, Heard: lastContact},
@@ -32,7 +34,7 @@ func sampleSessions() []zkcompat.SessionInfo {
 
 func TestDumpListsSessionsAndEphemerals(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.SessionList, c.FourLetterWords = sampleSessions, []string{"dump"}
 	})
 	got := ts.fourLetterWord("dump")
@@ -46,7 +48,7 @@ func TestDumpListsSessionsAndEphemerals(t *testing.T) {
 
 func TestFourLetterWordsAndAdminCommandsReportWatches(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} })
+	ts := newTestServer(t, func(c *testConfig) { c.FourLetterWords = []string{"*"} })
 	a, b := ts.connect(), ts.connect()
 	if a.SessionID > b.SessionID {
 		a, b = b, a
@@ -104,7 +106,7 @@ func (ts *testServer) command(name string) string {
 
 func TestFourLetterWordsSetTraceMaskAndHonorAllowlist(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"stmk", "gtmk"} })
+	ts := newTestServer(t, func(c *testConfig) { c.FourLetterWords = []string{"stmk", "gtmk"} })
 	if got := ts.fourLetterWord("stmk\x00\x00\x00\x00\x00\x00\x01\x02"); got != "258" {
 		t.Errorf("stmk = %q, want 258", got)
 	}
@@ -144,15 +146,15 @@ const memberList = "server.1=127.0.0.1:7401:7402:participant;127.0.0.1:2181\nser
 
 func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
 	t.Parallel()
-	info := zkcompat.ServerInfo{
-		Mode: "leader", ID: 1, Membership: memberList, LeaderID: 1, LeaderAddress: "[fd00::2]:7401",
+	info := zkhost.Info{
+		Mode: "leader", ID: 1, Synced: []int64{2}, Membership: memberList, LeaderID: 1, LeaderAddress: "[fd00::2]:7401",
 		LastProposal: 89, MinProposal: 36, MaxProposal: 323,
 		Voters: 2, Observers: 1, SyncedObservers: 1, LocalSessions: 5, Term: 4, Zxid: 7,
-		Fsync: zkcompat.Measure{Count: 4, Sum: 6 * time.Millisecond, Max: 3 * time.Millisecond},
+		Fsync: tiers.Measure{Count: 4, Sum: 6 * time.Millisecond, Max: 3 * time.Millisecond},
 	}
 	var readOnly atomic.Bool
-	ts := newTestServer(t, func(c *zkcompat.Config) {
-		c.Server = func() zkcompat.ServerInfo { i := info; i.ReadOnly = readOnly.Load(); return i }
+	ts := newTestServer(t, func(c *testConfig) {
+		c.Info = func() zkhost.Info { i := info; i.ReadOnly = readOnly.Load(); return i }
 		c.ReadOnly = readOnly.Load
 	})
 	for word, want := range map[string]string{
@@ -197,7 +199,7 @@ func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
 // report that it is not serving.
 func TestMonitoringWhileNotServing(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.Ready = func() error { return errors.New("no") }
 		c.FourLetterWords = []string{"*"}
 	})
@@ -227,10 +229,10 @@ func TestMonitoringWhileNotServing(t *testing.T) {
 
 func TestDumpAcceptsTickBelowOneMillisecond(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.Tick, c.FourLetterWords = 500*time.Microsecond, []string{"dump"}
-		c.SessionList = func() []zkcompat.SessionInfo {
-			return []zkcompat.SessionInfo{{ID: 0xabc, Timeout: time.Second, Heard: time.Now()}}
+		c.SessionList = func() []zkhost.Session {
+			return []zkhost.Session{{ID: 0xabc, Timeout: time.Second, Heard: time.Now()}}
 		}
 	})
 	if got := ts.fourLetterWord("dump"); !strings.Contains(got, "\t0xabc\n") {

@@ -47,7 +47,7 @@ func (o *output) delayEvent(ev *tiers.Event) (queued bool) {
 	}
 	now, d := time.Now(), time.Duration(0)
 	if o.events.bytes < maxEventBytes/2 {
-		d = min(l.readDelay(o.conn.srv.cfg.Gate, ev, now),
+		d = min(l.readDelay(o.conn.srv.host.Gate, ev, now),
 			o.conn.lease.Load().Timeout/maxDelayDivisor)
 	}
 	waits := l.until.After(now)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // A reply holds most of the server's memory while another client sends a large request.
@@ -23,7 +22,7 @@ func TestMemoryShortageClosesStalledReaderButNotSlowOne(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				l := newPipeListener()
-				ts := newTestServer(t, withListener(l), func(c *zkcompat.Config) { c.MaxMemory = size * 3 / 2 })
+				ts := newTestServer(t, withListener(l), func(c *testConfig) { c.MaxMemory = size * 3 / 2 })
 				reader, writer, value := l.connect(t), l.connect(t), strings.Repeat("x", size)
 				for i := range 100 { // names are copied into the reply, unlike a large value
 					writer.do(create(fmt.Sprint("/", i, value[:size/100]), ""), jute.CodeOK)

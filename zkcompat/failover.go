@@ -58,15 +58,15 @@ type search struct {
 // newFailover starts to probe the other voters. The caller must call close.
 func newFailover(s *Server, now time.Time) *failover {
 	ctx, stop := context.WithCancel(s.ctx)
-	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // for Config.DialMember
+	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // for Host.DialMember
 	f := &failover{
 		srv: s, stop: stop, closeResolver: closeResolver, ruledOut: now,
 		sent: make(map[tiers.SessionID]struct{}), searching: make(map[tiers.SessionID]search),
 	}
-	if s.cfg.DialMember == nil {
+	if s.host.DialMember == nil {
 		return f
 	}
-	info, voters := s.cfg.Server(), 0
+	info, voters := s.info(), 0
 	for _, line := range parseServerLines(info.Membership) {
 		if line.kind != "participant" {
 			continue
@@ -78,7 +78,7 @@ func newFailover(s *Server, now time.Time) *failover {
 		p := new(voterProbe)
 		f.voters = append(f.voters, p)
 		if addr := line.probeAddress(); addr != "" {
-			f.work.Go(func() { p.run(ctx, s.cfg.DialMember, addr) })
+			f.work.Go(func() { p.run(ctx, s.host.DialMember, addr) })
 		}
 	}
 	if len(f.voters) > 0 {
@@ -122,7 +122,7 @@ func (f *failover) restart(now time.Time) {
 // step disconnects the clients whose turn has come.
 func (f *failover) step(now time.Time) {
 	delay := f.srv.cfg.SendOnAfter
-	if !f.quorumMayExist() && !f.srv.majorityOnly.Load() {
+	if !f.quorumMayExist() && !f.srv.host.MajorityOnly() {
 		f.ruledOut = now
 	}
 	if now.Sub(f.ruledOut) < delay {

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/internal/zkhost"
 )
 
 // minority is a simulated server without a quorum, whose cluster has the other voters a and b.
@@ -31,15 +31,15 @@ func newMinority(t *testing.T, a, b string) *minority {
 	m := &minority{dial: host.Dial}
 	m.voters.Store("a:2181", a)
 	m.voters.Store("b:2181", b)
-	m.testServer = newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
+	m.testServer = newReadOnlyCapableServer(t, func(c *testConfig) {
 		c.Listen.Close()
 		var err error
 		if c.Listen, err = host.Listen("10.0.0.1:2181"); err != nil {
 			t.Fatal(err)
 		}
 		c.DialMember = m.dialVoter
-		c.Server = func() zkcompat.ServerInfo {
-			return zkcompat.ServerInfo{ID: 1, Membership: "server.1=self:1:2:participant;self:2181\n" +
+		c.Info = func() zkhost.Info {
+			return zkhost.Info{ID: 1, Membership: "server.1=self:1:2:participant;self:2181\n" +
 				"server.2=a:1:2:participant;a:2181\nserver.3=b:1:2:participant;0.0.0.0:2181\n"}
 		}
 	})
@@ -159,7 +159,7 @@ func TestClientsSearchOneAtATimeAfterFailedSearch(t *testing.T) {
 
 func TestAbandonedHandshakeDoesNotTakeSession(t *testing.T) {
 	resume := make(chan struct{}, 1)
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.Ready = func() error {
 			<-resume
 			return nil

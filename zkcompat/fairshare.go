@@ -113,7 +113,7 @@ func (o *output) share() int {
 // that the reader is only collecting for one write do not count. Callers hold mu.
 func (o *output) waitsForClient() bool {
 	return o.claimed && len(o.slots) > 0 && o.slots[0].filled &&
-		o.conn != nil && o.conn.srv.cfg.SessionsWait
+		o.conn != nil && o.conn.srv.host.Agent
 }
 
 // usedShare returns the number of requests that count toward the share. Callers hold mu.

@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/internal/zkhost"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
@@ -43,7 +44,21 @@ type testServer struct {
 	log      *logBuffer
 }
 
-type option func(*zkcompat.Config)
+// testConfig is a server's configuration, together with the state of a simulated node.
+type testConfig struct {
+	zkcompat.Config
+	simulatedNode
+}
+
+// simulatedNode is embedded more deeply than Config, so that the fields of Config take precedence.
+type simulatedNode struct{ zkhost.Host }
+
+func (c testConfig) listen() (*zkcompat.Server, error) {
+	c.Node = &c.Host
+	return zkcompat.Listen(c.Config)
+}
+
+type option func(*testConfig)
 
 func newTestServer(t *testing.T, opts ...option) *testServer {
 	tier := memtier.New(memtier.Options{})
@@ -63,13 +78,16 @@ func newTestServerWithTier(t *testing.T, tier *memtier.Tier, top tiers.Tier, opt
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := zkcompat.Config{
-		Listen: l, Tier: ts.sessions.Tier(), Sessions: ts.sessions, EachDataWatch: tier.EachDataWatch,
-		WatchesOf: tier.WatchesOf, Logger: ts.log.queued,
-		Server: func() zkcompat.ServerInfo {
+	var cfg testConfig
+	cfg.Config = zkcompat.Config{
+		Listen: l, Tier: ts.sessions.Tier(), Sessions: ts.sessions, Logger: ts.log.queued,
+	}
+	cfg.Host = zkhost.Host{
+		EachDataWatch: tier.EachDataWatch, WatchesOf: tier.WatchesOf,
+		Info: func() zkhost.Info {
 			s := tier.Stats()
 			_, _, watches := tier.WatchStats()
-			return zkcompat.ServerInfo{
+			return zkhost.Info{
 				Mode: "standalone", Version: "0.1", Built: time.Unix(1735786999, 0), ID: 1,
 				Zxid: tier.Zxid(), Znodes: s.Znodes, Ephemerals: s.Ephemerals,
 				DataBytes: s.DataBytes, Sessions: s.Sessions, Watches: watches,
@@ -79,7 +97,7 @@ func newTestServerWithTier(t *testing.T, tier *memtier.Tier, top tiers.Tier, opt
 	for _, o := range opts {
 		o(&cfg)
 	}
-	if ts.server, err = zkcompat.Listen(cfg); err != nil {
+	if ts.server, err = cfg.listen(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -172,21 +190,21 @@ func (ts *testServer) waitFor(description string, cond func() bool) {
 
 // withListener replaces the TCP listener.
 func withListener(replacement net.Listener) option {
-	return func(cfg *zkcompat.Config) {
+	return func(cfg *testConfig) {
 		cfg.Listen.Close()
 		cfg.Listen = replacement
 	}
 }
 
-func withGate(g *gate.Gate) option { return func(cfg *zkcompat.Config) { cfg.Gate = g } }
+func withGate(g *gate.Gate) option { return func(cfg *testConfig) { cfg.Gate = g } }
 
 // forEachIOMode runs test with connections on event loops (if the platform has them), and with
 // one goroutine per connection.
 func forEachIOMode(t *testing.T, test func(t *testing.T, mode option)) {
-	t.Run("event loops", func(t *testing.T) { test(t, func(*zkcompat.Config) {}) })
+	t.Run("event loops", func(t *testing.T) { test(t, func(*testConfig) {}) })
 	t.Run("goroutines", func(t *testing.T) {
 		// The server uses event loops only for a *net.TCPListener.
-		test(t, func(c *zkcompat.Config) { c.Listen = struct{ net.Listener }{c.Listen} })
+		test(t, func(c *testConfig) { c.Listen = struct{ net.Listener }{c.Listen} })
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // connectRecorder is a traffic sink that records how long each connect request was throttled.
@@ -39,7 +38,7 @@ func TestSessionLimitDelaysNewClients(t *testing.T) {
 	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		g, recorder := gate.New(), new(connectRecorder)
-		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.Gate, c.Traffic = g, recorder })
+		ts := newTestServer(t, mode, func(c *testConfig) { c.Gate, c.Traffic = g, recorder })
 		setLimit(t, g, gate.Limit{Client: "127.0.0.1", Sessions: 2})
 		count := func() gate.Count { return g.Counts(time.Now())[0] }
 		first, second := ts.connect(), ts.connect()

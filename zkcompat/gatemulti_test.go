@@ -8,7 +8,6 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 func TestLimitAndDryRunMatchEveryPathOfMulti(t *testing.T) {
@@ -21,7 +20,7 @@ func TestLimitAndDryRunMatchEveryPathOfMulti(t *testing.T) {
 			g, recorder := gate.New(), book.NewRecorder()
 			requests := recorder.Follow(func(r *traffic.Request) bool { return r.Op == op.String() })
 			defer requests.Close()
-			ts := newTestServer(t, withGate(g), func(cfg *zkcompat.Config) { cfg.Traffic = recorder })
+			ts := newTestServer(t, withGate(g), func(cfg *testConfig) { cfg.Traffic = recorder })
 			c, limit := ts.connect(), gate.Limit{Path: "/limited", Rate: 0.001}
 			setLimit(t, g, limit)
 			c.expectReply(c.send(op, jute.AppendMulti(nil, parts)), jute.CodeOK)

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/strata-coord/strata/internal/fdbudget"
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
@@ -125,7 +124,7 @@ func TestHandshakeWaitsForClientZxid(t *testing.T) {
 // the routes that need no quorum.
 func TestHandshakeWithoutQuorumDoesNotWaitForClientZxid(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
+	ts := newTestServer(t, func(c *testConfig) { c.Alone = func() bool { return true } })
 	for readOnly, want := range map[bool]int{false: 37, true: 0} {
 		c := ts.dial()
 		q := jute.ConnectRequest{Timeout: 4000, LastZxidSeen: 1 << 40, Password: make([]byte, 16),
@@ -158,7 +157,7 @@ func TestReadsWithoutQuorumRequireClientZxid(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	t.Cleanup(tier.Close)
 	top := &atLeastRecorder{Tier: tier}
-	ts := newTestServerWithTier(t, tier, top, func(c *zkcompat.Config) {
+	ts := newTestServerWithTier(t, tier, top, func(c *testConfig) {
 		c.Alone = func() bool { return true }
 	})
 	for _, seen := range []int64{0, 1 << 40} {
@@ -177,7 +176,7 @@ func TestReadsWithoutQuorumRequireClientZxid(t *testing.T) {
 func TestUnreadyServerRejectsSessions(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t,
-		func(c *zkcompat.Config) { c.Ready = func() error { return errors.New("no leader") } })
+		func(c *testConfig) { c.Ready = func() error { return errors.New("no leader") } })
 	c := ts.dial()
 	q := jute.ConnectRequest{Timeout: 4000, Password: make([]byte, 16)}
 	c.writeFrame(q.Append(nil))
@@ -203,7 +202,7 @@ func TestSessionExpiryClosesConnection(t *testing.T) {
 
 func TestHandshakeTimeoutClosesIdleConnections(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.HandshakeTimeout = 10 * time.Millisecond })
+	ts := newTestServer(t, func(c *testConfig) { c.HandshakeTimeout = 10 * time.Millisecond })
 	ts.dial().expectClosed()
 	c := ts.dial()
 	c.write([]byte("ru")) // an incomplete four-letter word
@@ -212,7 +211,7 @@ func TestHandshakeTimeoutClosesIdleConnections(t *testing.T) {
 
 func TestMaxPerAddressRejectsExtraConnections(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxPerAddress = 2 })
+	ts := newTestServer(t, func(c *testConfig) { c.MaxPerAddress = 2 })
 	a := ts.connect()
 	ts.connect()
 	ts.dial().expectClosed()
@@ -227,7 +226,7 @@ func TestMaxPerAddressRejectsExtraConnections(t *testing.T) {
 
 func TestMaxConnectionsRejectsExtraConnectionsAndLogsOnce(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
+	ts := newTestServer(t, func(c *testConfig) { c.MaxConnections = 2 })
 	a := ts.connect()
 	ts.connect()
 	for range 3 {
@@ -248,8 +247,8 @@ func TestConnectionsTakeAndReturnSharedDescriptors(t *testing.T) {
 	t.Parallel()
 	const budget = 3
 	shared := semaphore.NewWeighted(budget)
-	ts := newTestServer(t, func(c *zkcompat.Config) {
-		c.Listen = fdbudget.Listener{Listener: c.Listen, Budget: shared}
+	ts := newTestServer(t, func(c *testConfig) {
+		c.Descriptors = shared
 	})
 	shared.TryAcquire(1) // another listener's connection
 	a, b := ts.connect(), ts.connect()
@@ -277,7 +276,7 @@ func TestConnectionsTakeAndReturnSharedDescriptors(t *testing.T) {
 // fraction of the connections may have one.
 func TestExtraDescriptorsForSlowClientsAreLimited(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxConnections = 2 })
+	ts := newTestServer(t, func(c *testConfig) { c.MaxConnections = 2 })
 	if !ts.server.HasEventLoops() {
 		return // without event loops, each connection has one descriptor
 	}
@@ -320,7 +319,7 @@ func TestInvalidFrameLengthClosesConnection(t *testing.T) {
 func TestSetWatchesMayExceedMaxFrame(t *testing.T) {
 	t.Parallel()
 	const znodes = 20_000
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.MaxFrame = 64 << 10 })
+	ts := newTestServer(t, func(c *testConfig) { c.MaxFrame = 64 << 10 })
 	c := ts.connect()
 	q := jute.SetWatches{Data: []string{}, Exist: []string{}, Children: []string{}, Since: 1 << 40}
 	for i := range znodes {

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -13,7 +14,7 @@ import (
 
 const (
 	configPath = "/zookeeper/config"
-	// directoriesMaxAge is how long the result of Config.LocalPaths is reused.
+	// directoriesMaxAge is how long the result of Host.LocalPaths is reused.
 	directoriesMaxAge = time.Second
 )
 
@@ -71,8 +72,8 @@ const offlineDelay = 500 * time.Millisecond
 
 // update maintains r.online.
 func (r *implicitReads) update(now time.Time) {
-	cfg := &r.srv.cfg
-	switch offline := cfg.Alone() && (cfg.SessionsWait || !cfg.ReadOnly()); {
+	host := &r.srv.host
+	switch offline := host.Alone() && (host.Agent || !host.ReadOnly()); {
 	case !offline:
 		r.offlineSince = time.Time{}
 		if (*r.online.Load()).Err() != nil {
@@ -90,7 +91,7 @@ func (r *implicitReads) lookUp(path string, now time.Time) (found, permanent boo
 	d := r.directories.Load()
 	if d == nil || now.Sub(d.listed) > directoriesMaxAge {
 		d = &directories{map[string]bool{"/": true}, now}
-		for _, p := range r.srv.cfg.LocalPaths() {
+		for _, p := range r.srv.host.LocalPaths() {
 			// The prefix of an eventual route always exists, and its ancestors cannot be deleted.
 			mount := r.srv.contract(p).MinorityWritable &&
 				!r.srv.contract(tiers.ParentPath(p)).MinorityWritable
@@ -116,20 +117,20 @@ func (r *implicitReads) includes(op jute.Opcode, path string, now time.Time) boo
 	return found
 }
 
-func (s *Server) lacksQuorum() bool { return s.cfg.ReadOnly() || s.cfg.Alone() }
+func (s *Server) lacksQuorum() bool { return s.host.ReadOnly() || s.host.Alone() }
 
 // followImplicit is like follow for a read that may return local state without a quorum.
 func (c *conn) followImplicit(s *slot, q tiers.Query, then func(tiers.Receipt, error)) {
 	ctx, after := c.srv.readCtx, c.prepareRead(&q)
 	online := *c.srv.implicit.online.Load()
-	if online.Err() != nil && !c.srv.cfg.Alone() {
+	if online.Err() != nil && !c.srv.host.Alone() {
 		online = ctx
 	}
 	switch {
 	case c.srv.contract(q.Path).Linearizable:
-		q.Local = q.Local || after == nil || c.srv.cfg.ReadOnly() && !c.awaitsQuorum(s)
+		q.Local = q.Local || after == nil || c.srv.host.ReadOnly() && !c.awaitsQuorum(s)
 		ctx = online
-	case q.Watch == nil && c.srv.cfg.SessionsWait:
+	case q.Watch == nil && c.srv.host.Agent:
 		// An offline agent responds promptly if it has cached the znode, and otherwise not at all.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
@@ -160,7 +161,7 @@ func (c *conn) awaitsQuorum(s *slot) bool {
 func (c *conn) readImplicit(s *slot, q tiers.Query, respond func(tiers.Receipt, error)) {
 	caller, last := c.out.caller, &c.srv.implicit.lastConfig
 	leased := s.subject.watch && !guardOf(c).deadline().IsZero()
-	if q.Path == configPath && c.srv.cfg.RedactConfig != nil {
+	if q.Path == configPath && c.srv.host.HidesClientAddresses {
 		q.Want = tiers.WantData // exists reports the length of the redacted data
 	}
 	c.followImplicit(s, q, func(r tiers.Receipt, err error) {
@@ -185,11 +186,26 @@ func (c *conn) readImplicit(s *slot, q tiers.Query, respond func(tiers.Receipt, 
 	})
 }
 
-// redact applies Config.RedactConfig to the result of a read of path.
+// redact applies Host.HidesClientAddresses to the result of a read of path.
 func (s *Server) redact(path string, v *tiers.View) {
-	if path == configPath && s.cfg.RedactConfig != nil {
-		*v = s.cfg.RedactConfig(*v)
+	if path == configPath && s.host.HidesClientAddresses {
+		*v = redactClientAddresses(*v)
 	}
+}
+
+// redactClientAddresses removes the suffix from lines like
+// server.N=HOST:PORT:PORT:ROLE;CLIENT-ADDRESS.
+func redactClientAddresses(v tiers.View) tiers.View {
+	if len(v.Data) == 0 {
+		return v // ZooKeeper clients distinguish empty data from null
+	}
+	lines := bytes.Split(v.Data, []byte("\n"))
+	for i, line := range lines {
+		lines[i], _, _ = bytes.Cut(line, []byte(";"))
+	}
+	v.Data = bytes.Join(lines, []byte("\n"))
+	v.Stat.DataLength = int32(len(v.Data))
+	return v
 }
 
 // maySubstitute reports whether the server may answer the failed implicit read in s itself. A
@@ -208,7 +224,7 @@ func (c *conn) createsPermanentAncestor(op *tiers.Op) bool {
 		return false
 	}
 	_, permanent := c.srv.implicit.lookUp(op.Path, c.receivedAt)
-	return permanent && c.srv.cfg.ReadOnly() && c.srv.contract(op.Path).Linearizable
+	return permanent && c.srv.host.ReadOnly() && c.srv.contract(op.Path).Linearizable
 }
 
 // rejectExisting answers the create in s with NodeExists if the local tree has the znode, and

@@ -8,7 +8,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // configTier answers every pipelined read with the same data, or fails it while it is offline.
@@ -29,7 +28,7 @@ func TestSavedConfigIsReturnedOnlyToSameIdentities(t *testing.T) {
 	t.Parallel()
 	tier := &configTier{Tier: memtier.New(memtier.Options{})}
 	t.Cleanup(tier.Close)
-	ts := newTestServerWithTier(t, tier.Tier, tier, func(c *zkcompat.Config) { c.Alone = tier.offline.Load })
+	ts := newTestServerWithTier(t, tier.Tier, tier, func(c *testConfig) { c.Alone = tier.offline.Load })
 	bob, anonymous, config := ts.connect(), ts.connect(), get("/zookeeper/config", false)
 	bob.addDigestAuth("bob:pw")
 	bob.do(config, jute.CodeOK)
@@ -41,19 +40,28 @@ func TestSavedConfigIsReturnedOnlyToSameIdentities(t *testing.T) {
 	}
 }
 
-func TestRedactConfigAppliesToGetDataExistsAndMultiRead(t *testing.T) {
+// constantTier answers every pipelined read with the same value.
+type constantTier struct {
+	tiers.Tier
+	value string
+}
+
+func (x constantTier) Follow(_ context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
+	v := tiers.View{Stat: tiers.Stat{DataLength: int32(len(x.value))}}
+	if q.Want == tiers.WantData {
+		v.Data = []byte(x.value)
+	}
+	return tiers.Completed(tiers.Receipt{View: v}, nil)
+}
+
+func TestRedactionAppliesToGetDataExistsAndMultiRead(t *testing.T) {
 	t.Parallel()
-	const redacted = "redacted"
-	c := newTestServer(t, func(c *zkcompat.Config) {
-		c.RedactConfig = func(v tiers.View) tiers.View {
-			if v.Data != nil {
-				v.Data, v.Stat.DataLength = []byte(redacted), int32(len(redacted))
-			}
-			return v
-		}
+	const redacted = "server.1=a:1:2:participant"
+	const line = redacted + ";a:2181"
+	c := newTestServer(t, func(c *testConfig) {
+		c.Tier, c.HidesClientAddresses = constantTier{c.Tier, line}, true
 	}).connect()
-	c.do(create("/other", "unchanged"), jute.CodeOK)
-	for path, want := range map[string]string{"/zookeeper/config": redacted, "/other": "unchanged"} {
+	for path, want := range map[string]string{"/zookeeper/config": redacted, "/other": line} {
 		if got := string(c.do(get(path, false), jute.CodeOK).Buffer()); got != want {
 			t.Errorf("getData(%s) = %q, want %q", path, got, want)
 		}
@@ -75,7 +83,7 @@ func TestRedactConfigAppliesToGetDataExistsAndMultiRead(t *testing.T) {
 func TestACLInheritanceRevealsOnlyExistenceOfUnreadableZnode(t *testing.T) {
 	t.Parallel()
 	var inherits atomic.Bool
-	c := newTestServer(t, func(c *zkcompat.Config) { c.InheritsACLs = inherits.Load }).connect()
+	c := newTestServer(t, func(c *testConfig) { c.InheritsACLs = inherits.Load }).connect()
 	private := create("/private", "secret")
 	private.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("digest"), ID: "bob:x"}}
 	c.do(private, jute.CodeOK)

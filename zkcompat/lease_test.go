@@ -25,23 +25,23 @@ type leaseServer struct {
 	tiers.SafeSessions
 
 	t        *testing.T
-	cfg      zkcompat.Config
+	cfg      testConfig
 	server   *zkcompat.Server
 	listener *pipeListener
 	frozen   atomic.Pointer[time.Time] // if not nil, the deadline of all owners
 	unknown  atomic.Bool               // ownership of all sessions is unknown
 }
 
-func newLeaseServer(t *testing.T, ownershipFile string) *leaseServer {
+func newLeaseServer(t *testing.T, dir string) *leaseServer {
 	ts := &leaseServer{t: t, listener: newPipeListener()}
 	contract := memtier.Full
 	contract.MinorityWritable = false
 	tier := memtier.New(memtier.Options{Contract: contract})
 	t.Cleanup(tier.Close)
-	ts.server = newTestServerWithTier(t, tier, tier, func(c *zkcompat.Config) {
+	ts.server = newTestServerWithTier(t, tier, tier, func(c *testConfig) {
 		c.Listen.Close()
 		ts.SafeSessions = c.Sessions.(tiers.SafeSessions)
-		c.Listen, c.Sessions, c.OwnershipFile, c.Alone = ts.listener, ts, ownershipFile, ts.unknown.Load
+		c.Listen, c.Sessions, c.Dir, c.Alone = ts.listener, ts, dir, ts.unknown.Load
 		ts.cfg = *c
 	}).server
 	return ts
@@ -82,7 +82,7 @@ func (ts *leaseServer) restart(whileDown func()) {
 	whileDown()
 	ts.listener = newPipeListener()
 	ts.cfg.Listen = ts.listener
-	server, err := zkcompat.Listen(ts.cfg)
+	server, err := ts.cfg.listen()
 	if err != nil {
 		ts.t.Fatal(err)
 	}
@@ -236,8 +236,8 @@ func TestUnknownSessionIsRefusedUntilItIsConfirmed(t *testing.T) {
 func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		file := filepath.Join(t.TempDir(), "ownership")
-		ts := newLeaseServer(t, file)
+		dir := t.TempDir()
+		ts := newLeaseServer(t, dir)
 		owner, reader := ts.listener.connect(t), ts.listener.connect(t)
 		owner.createEphemeral("/lock")
 		seen := reader.do(get("/lock", false), jute.CodeOK).Zxid
@@ -252,7 +252,7 @@ func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) 
 			t.Error("a client that owns nothing was refused")
 		}
 		ts.restart(func() {
-			if err := os.WriteFile(file, []byte("corrupt"), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, "ownership"), []byte("corrupt"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -267,13 +267,13 @@ func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) 
 func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		ts := newLeaseServer(t, filepath.Join(t.TempDir(), "ownership"))
+		ts := newLeaseServer(t, t.TempDir())
 		owner := ts.listener.connect(t)
 		owner.createEphemeral("/lock")
 		reads := &atLeastRecorder{Tier: ts.cfg.Tier}
 		ts.restart(func() {
 			ts.unknown.Store(true)
-			ts.cfg.SessionsWait, ts.cfg.Tier = true, reads
+			ts.cfg.Agent, ts.cfg.Tier = true, reads
 		})
 		const seen = 1 << 40
 		if c := ts.tryResume(owner, seen, false); c != nil {

@@ -48,10 +48,10 @@ type resumeAttempt struct {
 	seen     tiers.Zxid
 }
 
-func (l *leases) init(s *Server) {
+func (l *leases) init(s *Server, table tiers.SafeSessions) {
 	l.srv, l.clock, l.refusals = s, sleepclock.System(), make(map[resumeAttempt]time.Time)
-	l.table, _ = s.cfg.Sessions.(tiers.SafeSessions)
-	if s.cfg.SessionsWait || s.cfg.OwnershipFile != "" {
+	l.table = table
+	if s.host.Agent || s.host.Dir != "" {
 		l.ledger = openLedger(s)
 	}
 }
@@ -122,7 +122,7 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) bool {
 		_, confirmed := g.refresh()
 		g.mu.Unlock()
 		waited := time.Since(start)
-		if confirmed || l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
+		if confirmed || l.srv.host.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
 			g.conn.closeReason() != nil {
 			return confirmed
 		}

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -9,10 +10,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ledger maintains an agent's [lease.Ledger] and saves it to Config.OwnershipFile, so that clients
+// ledger maintains an agent's [lease.Ledger] and saves it in its directory, so that clients
 // without locks can reconnect while no quorum is reachable. A nil ledger records nothing.
 type ledger struct {
 	srv    *Server
+	file   string     // empty if the entries are not saved
 	saving sync.Mutex // serializes writes of the file; taken before mu
 
 	mu      sync.Mutex
@@ -21,12 +23,17 @@ type ledger struct {
 }
 
 func openLedger(s *Server) *ledger {
-	records, err := leasefile.Load[[]lease.LedgerRecord](s.cfg.OwnershipFile)
+	l := &ledger{srv: s}
+	if s.host.Dir != "" {
+		l.file = filepath.Join(s.host.Dir, "ownership")
+	}
+	records, err := leasefile.Load[[]lease.LedgerRecord](l.file)
 	if err != nil {
 		s.cfg.Logger.Warn("failed to load session ownership; clients from before the restart need a quorum to resume their sessions",
 			"err", err)
 	}
-	return &ledger{srv: s, entries: lease.NewLedger(records, time.Now())}
+	l.entries = lease.NewLedger(records, time.Now())
+	return l
 }
 
 // deadline returns the lease deadline with which a session resumes, given the last zxid that its
@@ -69,30 +76,29 @@ func (l *ledger) update() {
 	if l == nil {
 		return
 	}
-	cfg := &l.srv.cfg
 	for _, c := range l.srv.clients.list() {
 		l.record(c)
 	}
 	l.saving.Lock()
 	defer l.saving.Unlock()
-	outage := cfg.Alone()
+	outage := l.srv.host.Alone()
 	l.mu.Lock()
 	if !outage {
 		l.entries.Prune(time.Now().Add(-ownershipRetention))
 	}
-	if !l.dirty || cfg.OwnershipFile == "" {
+	if !l.dirty || l.file == "" {
 		l.mu.Unlock()
 		return
 	}
 	records := l.entries.Records()
 	l.dirty = false
 	l.mu.Unlock()
-	if err := leasefile.Save(cfg.OwnershipFile, records); err != nil {
+	if err := leasefile.Save(l.file, records); err != nil {
 		l.mu.Lock()
 		l.dirty = true
 		l.mu.Unlock()
 		if l.srv.logLimiter.allow("ledger", "") {
-			cfg.Logger.Warn("failed to save session ownership; after a restart, clients will need a quorum to resume their sessions",
+			l.srv.cfg.Logger.Warn("failed to save session ownership; after a restart, clients will need a quorum to resume their sessions",
 				"err", err)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // Clients that never finish their requests cannot exceed the memory limit together, and other
@@ -20,7 +19,7 @@ func TestIncompleteRequestsStayWithinMemoryLimit(t *testing.T) {
 	t.Parallel()
 	longtest.Require(t)
 	forEachIOMode(t, func(t *testing.T, mode option) {
-		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxMemory = 4 << 20 })
+		ts := newTestServer(t, mode, func(c *testConfig) { c.MaxMemory = 4 << 20 })
 		part := jute.AppendInt(nil, 1_000_000)
 		part = append(part, make([]byte, 900_000)...)
 		good := ts.connect()
@@ -152,7 +151,7 @@ func TestSetWatchesRestoresManyWatchesInBatches(t *testing.T) {
 func TestLargeRequestsWaitForMemory(t *testing.T) {
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		const clients = 20
-		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxMemory = 8 << 20 })
+		ts := newTestServer(t, mode, func(c *testConfig) { c.MaxMemory = 8 << 20 })
 		ts.server.AllowStalls(time.Minute) // these clients do read, but may be scheduled late
 		good := ts.connect()
 		var all []*rawClient

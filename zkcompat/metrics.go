@@ -28,7 +28,7 @@ func (f *metrics) reply(s *slot, now time.Time) {
 
 // latency summarizes request latencies and remembers the most recent one.
 type latency struct {
-	Measure
+	tiers.Measure
 	last time.Duration
 }
 
@@ -74,11 +74,8 @@ func (m *meter) add(l *latency) {
 	raise(&m.max, int64(l.Max))
 }
 
-// Measure summarizes a series of durations by their count, sum, minimum and maximum.
-type Measure = tiers.Measure
-
-func (m *meter) measure() Measure {
-	x := Measure{
+func (m *meter) measure() tiers.Measure {
+	x := tiers.Measure{
 		Count: m.count.Load(),
 		Sum:   time.Duration(m.sum.Load()),
 		Max:   time.Duration(m.max.Load()),
@@ -91,7 +88,9 @@ func (m *meter) measure() Measure {
 
 // byKind returns the latency of reads and of updates, measured from reading a request to sending
 // its reply.
-func (t *totals) byKind() (reads, updates Measure) { return t.reads.measure(), t.updates.measure() }
+func (t *totals) byKind() (reads, updates tiers.Measure) {
+	return t.reads.measure(), t.updates.measure()
+}
 
 func newTotals() *totals {
 	t := new(totals)

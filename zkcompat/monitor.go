@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // mntr implements the four-letter word "mntr". It prints one metric per line, in the format that
@@ -22,7 +24,7 @@ func (o *console) mntr(*conn) string {
 // monitor returns the metrics of ZooKeeper 3.4 and 3.6 that exporters expect, including latency
 // summaries.
 func (o *console) monitor() (fs Fields) {
-	i, st := o.srv.cfg.Server(), o.srv.Stats()
+	i, st := o.srv.info(), o.srv.Stats()
 	fs.add("version", i.version())
 	fs.add("server_state", i.mode())
 	switch {
@@ -47,7 +49,7 @@ func (o *console) monitor() (fs Fields) {
 	fs.add("min_client_response_size", o.srv.totals.minSize.Load())
 	fs.add("max_client_response_size", o.srv.totals.maxSize.Load())
 	fs.add("connection_drop_probability", decimal(0)) // Strata never drops connections at random
-	if o.srv.cfg.SessionsWait && i.Watches == 0 {     // an agent has no tree to count watches
+	if o.srv.host.Agent && i.Watches == 0 {           // an agent has no tree to count watches
 		i.Watches = o.lists().countWatches()
 	}
 	fs.add("watch_count", i.Watches)
@@ -90,7 +92,7 @@ func (o *console) monitor() (fs Fields) {
 
 // summary appends ZooKeeper's avg_, min_, max_, cnt_ and sum_ metrics for m. Durations are in
 // milliseconds.
-func (fs *Fields) summary(name string, m Measure) {
+func (fs *Fields) summary(name string, m tiers.Measure) {
 	fs.add("avg_"+name, decimal(m.Mean()))
 	fs.add("min_"+name, ms(m.Min))
 	fs.add("max_"+name, ms(m.Max))
@@ -99,7 +101,7 @@ func (fs *Fields) summary(name string, m Measure) {
 }
 
 // mode returns the server state to report, such as "leader" or "read-only".
-func (i *ServerInfo) mode() string {
+func (i *serverInfo) mode() string {
 	if i.ReadOnly {
 		return "read-only"
 	}
@@ -107,15 +109,10 @@ func (i *ServerInfo) mode() string {
 }
 
 // uptime returns the milliseconds since the member started.
-func (i *ServerInfo) uptime() int64 {
-	if i.Started.IsZero() {
-		return 0
-	}
-	return ms(time.Since(i.Started))
-}
+func (i *serverInfo) uptime() int64 { return ms(time.Since(i.Started)) }
 
 // leaderUptime returns the milliseconds since this member became the leader.
-func (i *ServerInfo) leaderUptime() int64 {
+func (i *serverInfo) leaderUptime() int64 {
 	if i.LeadsSince.IsZero() {
 		return 0
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // Like kazoo, the client reads no reply until its write has returned. Both directions carry more
@@ -46,7 +45,7 @@ func TestClientThatIsBlockedInSendReceivesItsReplies(t *testing.T) {
 					}
 				}
 				a.waitFor("the memory is released", func() bool { return a.server.UsedMemory() == 0 })
-			}, func(c *zkcompat.Config) { c.MaxMemory = 128 << 20 })
+			}, func(c *testConfig) { c.MaxMemory = 128 << 20 })
 		})
 	}
 }

@@ -39,7 +39,7 @@ func (c *conn) attach(
 // mode, and either the member has no quorum or no quorum has confirmed the session since the
 // handshake. Requests follow the mode reported to the client; see acceptsStale.
 func (c *conn) restricted() bool {
-	return c.readOnly && (c.srv.cfg.ReadOnly() || guardOf(c).isReadOnly())
+	return c.readOnly && (c.srv.host.ReadOnly() || guardOf(c).isReadOnly())
 }
 
 // refuses reports whether read-only mode forbids a write to path. Tiers that accept writes without
@@ -65,7 +65,7 @@ func (c *conn) notReadOnly(s *slot) error { return c.reply(s, jute.CodeNotReadOn
 // unservable returns an error if this member cannot serve the client at all, so that the client
 // must fail over to another member.
 func (c *conn) unservable() error {
-	if c.srv.majorityOnly.Load() && !c.readOnly && c.srv.cfg.ReadOnly() {
+	if c.srv.host.MajorityOnly() && !c.readOnly && c.srv.host.ReadOnly() {
 		return errMinority
 	}
 	return c.srv.gone()

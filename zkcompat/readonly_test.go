@@ -8,7 +8,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // newReadOnlyCapableServer serves a tree that can enter read-only mode, and a tree at /services
@@ -26,7 +25,7 @@ func newReadOnlyCapableServer(t *testing.T, opts ...option) *testServer {
 		t.Fatal(err)
 	}
 	return newTestServerWithTier(t, strong, r,
-		append(opts, func(c *zkcompat.Config) { c.ReadOnly = strong.ReadOnly })...)
+		append(opts, func(c *testConfig) { c.ReadOnly = strong.ReadOnly })...)
 }
 
 // connectReadOnly opens a session as a client that accepts read-only mode.
@@ -152,7 +151,7 @@ func TestClientThatGotConnectionLossIsDisconnectedWhenQuorumReturns(t *testing.T
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+			ts := newReadOnlyCapableServer(t, func(c *testConfig) { c.SendOnAfter = time.Hour })
 			c, bystander := ts.connect(), ts.connect()
 			ts.tier.SetReadOnly(true)
 			fail(c)
@@ -215,7 +214,7 @@ func TestReadWriteClientsUseOnlyQuorumFreeRoutesInReadOnlyMode(t *testing.T) {
 
 // If every route needs a quorum, read-only mode disconnects read-write clients, as in ZooKeeper.
 func TestMajorityOnlyDisconnectsReadWriteClients(t *testing.T) {
-	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.MajorityOnly = true })
+	ts := newReadOnlyCapableServer(t, func(c *testConfig) { c.MajorityOnly = func() bool { return true } })
 	before, capable := ts.connect(), ts.connectReadOnly()
 	before.do(create("/a", "1"), jute.CodeOK)
 	ts.tier.SetReadOnly(true)
@@ -247,7 +246,7 @@ func (h readOnlyAttacher) AttachReadOnly(ctx context.Context, id tiers.SessionID
 // Another member's session is served only if the server is in read-only mode and the client accepts
 // that mode.
 func TestForeignSessionAttachesOnlyInReadOnlyMode(t *testing.T) {
-	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
+	ts := newReadOnlyCapableServer(t, func(c *testConfig) {
 		c.Sessions = readOnlyAttacher{c.Sessions.(*memtier.Sessions)}
 	})
 	first := ts.connectReadOnly()
@@ -275,7 +274,7 @@ func TestForeignSessionAttachesOnlyInReadOnlyMode(t *testing.T) {
 // During a partition the server disconnects each read-write client once, so that it can find a
 // member with a quorum. If the client returns, it stays connected.
 func TestClientsAreDisconnectedOncePerPartition(t *testing.T) {
-	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) { c.SendOnAfter = 50 * time.Millisecond })
+	ts := newReadOnlyCapableServer(t, func(c *testConfig) { c.SendOnAfter = 50 * time.Millisecond })
 	for range 2 { // two partitions
 		before, readOnly := ts.connect(), ts.connectReadOnly()
 		ts.tier.SetReadOnly(true)
@@ -299,7 +298,7 @@ func TestClientsAreDisconnectedOncePerPartition(t *testing.T) {
 }
 
 func TestQuarantinedMemberDisconnectsReadOnlyClient(t *testing.T) {
-	ts := newReadOnlyCapableServer(t, func(c *zkcompat.Config) {
+	ts := newReadOnlyCapableServer(t, func(c *testConfig) {
 		c.SendOnAfter, c.Quarantined = 50*time.Millisecond, func() bool { return true }
 	})
 	ts.tier.SetReadOnly(true)
@@ -316,7 +315,7 @@ func TestGracefulCloseWaitsAfterLastReply(t *testing.T) {
 	c := ts.connect()
 	sent := time.Now()
 	c.do(list("/", true), jute.CodeOK)
-	ts.server.SendAway()
+	ts.server.DisconnectAll()
 	c.expectClosed()
 	if d := time.Since(sent); d < 90*time.Millisecond {
 		t.Errorf("the connection closed %v after the request, want at least 90ms", d)

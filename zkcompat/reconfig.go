@@ -60,21 +60,21 @@ func (s *Server) reconfigure(before *tiers.Pending, r tiers.Reconfig) (tiers.Rec
 	return tiers.Receipt{Zxid: v.Zxid, View: v}, err
 }
 
-// gone returns an error if Config.Gone reports that the member no longer serves clients.
+// gone returns an error if Host.Gone reports that the member no longer serves clients.
 func (s *Server) gone() error {
-	if s.cfg.Gone == nil {
+	if s.host.Gone == nil {
 		return nil
 	}
-	if err := s.cfg.Gone(); err != nil {
+	if err := s.host.Gone(); err != nil {
 		return fmt.Errorf("%w: %w", errNotServing, err)
 	}
 	return nil
 }
 
-// goneInterval is how often a server checks Config.Gone.
+// goneInterval is how often a server checks Host.Gone.
 const goneInterval = 200 * time.Millisecond
 
-// disconnectWhenGone polls Config.Gone until the server closes. While the member does not serve
+// disconnectWhenGone polls Host.Gone until the server closes. While the member does not serve
 // clients, it gracefully closes their connections so that they fail over. Four-letter words are
 // still served.
 func (s *Server) disconnectWhenGone() {

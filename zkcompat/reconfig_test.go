@@ -11,7 +11,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // newRoutedServer serves a tree through a router, as a member does.
@@ -35,7 +34,7 @@ func TestReconfigTranslatesRequestsAndErrors(t *testing.T) {
 	t.Parallel()
 	requests := make(chan tiers.Reconfig, 1)
 	results := make(chan error)
-	ts := newRoutedServer(t, func(c *zkcompat.Config) {
+	ts := newRoutedServer(t, func(c *testConfig) {
 		c.SuperDigest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" // the digest of super:test
 		c.Reconfig = func(ctx context.Context, r tiers.Reconfig) (tiers.View, error) {
 			requests <- r
@@ -111,7 +110,7 @@ func TestReconfigDisabledPrecedesOtherErrors(t *testing.T) {
 func TestRemovedMemberDisconnectsClientsAfterReplies(t *testing.T) {
 	t.Parallel()
 	var removed atomic.Bool
-	ts := newTestServer(t, func(c *zkcompat.Config) {
+	ts := newTestServer(t, func(c *testConfig) {
 		c.Gone = func() error {
 			if removed.Load() {
 				return errors.New("taken out")

@@ -9,7 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // expectWarnings checks how many warnings the server has logged, and that the log contains words.
@@ -29,7 +28,7 @@ func (ts *testServer) expectWarnings(want int, words ...string) {
 func TestOversizedRequestIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	forEachIOMode(t, func(t *testing.T, mode option) {
-		ts := newTestServer(t, mode, func(c *zkcompat.Config) { c.MaxFrame = 4096 })
+		ts := newTestServer(t, mode, func(c *testConfig) { c.MaxFrame = 4096 })
 		sendLength := func(n int32) {
 			c := ts.connect()
 			h := jute.RequestHeader{Xid: 1, Op: jute.OpSetData}

@@ -11,7 +11,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // replayTier presents /services as an eventual route, and can fail the next Read.
@@ -37,7 +36,7 @@ func (r *replayTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 
 func newReplayClient(t *testing.T, paths ...string) (*rawClient, *replayTier) {
 	tier := new(replayTier)
-	c := newTestServer(t, func(cfg *zkcompat.Config) { tier.Tier, cfg.Tier = cfg.Tier, tier }).connect()
+	c := newTestServer(t, func(cfg *testConfig) { tier.Tier, cfg.Tier = cfg.Tier, tier }).connect()
 	for _, path := range paths {
 		c.do(create(path, ""), jute.CodeOK)
 	}

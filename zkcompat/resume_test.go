@@ -7,14 +7,13 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // A client reconnects with a zxid that this cluster has never reached. Its session is reported as
 // expired, but it can open a new one.
 func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionsWait = true })
+	ts := newTestServer(t, func(c *testConfig) { c.Agent = true })
 	const foreign = 1000
 	if c := ts.resume(ts.connect(), foreign); c.SessionID != 0 || c.Timeout != 0 {
 		t.Errorf("response = %+v, want an expired session", c.ConnectResponse)
@@ -48,7 +47,7 @@ func (r readonlyConfig) Contract(path string) tiers.Contract {
 
 func TestSetWatchesFiresNoEventOnUnchangedReadonlyRoutes(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
+	ts := newTestServer(t, func(c *testConfig) { c.Tier = readonlyConfig{c.Tier} })
 	c := ts.connect()
 	for _, path := range []string{"/strong", "/config", "/config/a"} {
 		c.do(create(path, "old"), jute.CodeOK)

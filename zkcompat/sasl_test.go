@@ -29,14 +29,14 @@ func (fakeGSSAPI) Step(token []byte) ([]byte, string, error) {
 
 func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
 	t.Parallel()
-	both := newTestServer(t, withSASL, func(c *zkcompat.Config) { c.SASL.GSSAPI = fakeGSSAPI{} })
+	both := newTestServer(t, withSASL, func(c *testConfig) { c.SASL.GSSAPI = fakeGSSAPI{} })
 	both.connect().loginSASL([]byte{}, "bob", "secret")
 	c := both.connect()
 	if code, _ := c.saslToken([]byte("\x60hbase@A")); code != 0 || c.whoAmI() != "sasl:hbase@A" {
 		t.Errorf("GSSAPI login = code %d, identity %q; want code 0, sasl:hbase@A", code, c.whoAmI())
 	}
 
-	only := newTestServer(t, func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{GSSAPI: fakeGSSAPI{}} })
+	only := newTestServer(t, func(c *testConfig) { c.SASL = &zkcompat.SASL{GSSAPI: fakeGSSAPI{}} })
 	for _, token := range []string{"", "\x60"} {
 		c := only.connect()
 		if code, _ := c.saslToken([]byte(token)); code != jute.CodeAuthFailed {
@@ -48,7 +48,7 @@ func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
 
 func TestPanicInSASLCallbackFailsLogin(t *testing.T) {
 	t.Parallel()
-	c := newTestServer(t, func(c *zkcompat.Config) {
+	c := newTestServer(t, func(c *testConfig) {
 		c.SASL = &zkcompat.SASL{Users: func(string) (string, bool) { panic("users") }}
 	}).connect()
 	_, challenge := c.saslToken([]byte{})
@@ -59,7 +59,7 @@ func TestPanicInSASLCallbackFailsLogin(t *testing.T) {
 	c.expectClosed()
 }
 
-func withSASL(c *zkcompat.Config) {
+func withSASL(c *testConfig) {
 	users := map[string]string{"bob": "secret", "alice": "geheim", "super": "most secret", "admin": "adm"}
 	c.SASL = &zkcompat.SASL{SuperUser: "admin", Users: func(u string) (string, bool) {
 		p,

@@ -24,7 +24,7 @@ func clientOf(c *conn, caller []tiers.Identity) gate.Client {
 }
 
 // countUsage counts the sessions and watches of the connected clients that match the filter.
-// Config.Gate uses the counts to enforce session and watch limits.
+// Host.Gate uses the counts to enforce session and watch limits.
 func (s *Server) countUsage(of func(*gate.Client) bool) (sessions, watches int) {
 	for _, c := range s.clients.list() {
 		if c.session() == 0 {
@@ -32,7 +32,7 @@ func (s *Server) countUsage(of func(*gate.Client) bool) (sessions, watches int) 
 		}
 		if client := clientOf(c, c.Identities()); of(&client) {
 			sessions++
-			watches += s.cfg.WatchesOf(c)
+			watches += s.host.WatchesOf(c)
 		}
 	}
 	return sessions, watches
@@ -55,7 +55,7 @@ var errSessionLimit = errors.New("session limit reached")
 // limit applies.
 func (s *Server) awaitSession(c *conn) (*gate.Ticket, error) {
 	late := c.since.Add(s.cfg.HandshakeTimeout * 9 / 10)
-	t := gate.NewPass(clientOf(c, c.Identities())).Ask(s.cfg.Gate,
+	t := gate.NewPass(clientOf(c, c.Identities())).Ask(s.host.Gate,
 		&gate.Request{Op: jute.OpCreateSession}, time.Now(), time.Until(late))
 	if t == nil || t.Try(time.Now()) {
 		return t, nil

@@ -9,7 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // slowSessions blocks Open while held is set.
@@ -36,9 +35,9 @@ func TestBlockedSessionOpenDoesNotDelayOtherClients(t *testing.T) {
 	t.Parallel()
 	const many = 20
 	slow := new(slowSessions)
-	ts := newTestServer(t, func(cfg *zkcompat.Config) {
+	ts := newTestServer(t, func(cfg *testConfig) {
 		slow.Sessions = cfg.Sessions
-		cfg.Sessions, cfg.SessionsWait = slow, true
+		cfg.Sessions, cfg.Agent = slow, true
 	})
 	c := ts.connect()
 	release := make(chan struct{})

@@ -5,13 +5,12 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 func TestServerRepliesWhileItsLogIsStalled(t *testing.T) {
 	t.Parallel()
 	var log clustertest.Log
-	c := newTestServer(t, func(c *zkcompat.Config) { c.Logger = log.Logger() }).connect()
+	c := newTestServer(t, func(c *testConfig) { c.Logger = log.Logger() }).connect()
 	log.Stall()
 	defer log.Resume()
 	invalid := jute.AuthRequest{Scheme: "nobody", Auth: []byte{}} // logged before the reply

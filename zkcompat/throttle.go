@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// throttle is a connection's rate-limiting state for Config.Gate. A throttled request waits before
+// throttle is a connection's rate-limiting state for Host.Gate. A throttled request waits before
 // it is dispatched, and so do all later requests, which stay in the socket buffer.
 //
 // Clients observe only increased latency. They abandon a server that is silent for two thirds of
@@ -43,7 +43,7 @@ const maxDelayDivisor = 4
 // is true, it blocks until they do, and returns an error if the connection closes first. Only the
 // reader calls it.
 func (c *conn) passRateLimits(body []byte, wait bool) (bool, error) {
-	if c.throttle == nil && !c.srv.cfg.Gate.Any() {
+	if c.throttle == nil && !c.srv.host.Gate.Any() {
 		return true, nil
 	}
 	t := c.ticketOf(body)
@@ -64,7 +64,7 @@ func (c *conn) ticketOf(body []byte) *gate.Ticket {
 		c.throttle = new(throttle)
 		c.out.mu.Unlock()
 	}
-	l, g, caller := c.throttle, c.srv.cfg.Gate, c.out.caller
+	l, g, caller := c.throttle, c.srv.host.Gate, c.out.caller
 	if l.ticket != nil {
 		return l.ticket
 	}

@@ -30,12 +30,12 @@ func withTLS(t *testing.T, config *tls.Config) option {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(c *zkcompat.Config) { c.TLS = &zkcompat.TLS{Listen: l, Config: config} }
+	return func(c *testConfig) { c.TLS = &zkcompat.TLS{Listen: l, Config: config} }
 }
 
 // withUnifiedTLS serves TLS and plaintext on the same port.
 func withUnifiedTLS(config *tls.Config) option {
-	return func(c *zkcompat.Config) { c.TLS = &zkcompat.TLS{Unify: true, Config: config} }
+	return func(c *testConfig) { c.TLS = &zkcompat.TLS{Unify: true, Config: config} }
 }
 
 // dialTLS opens a TLS connection to the secure port.
@@ -189,7 +189,7 @@ func TestClientAuthModesMapCertificatesToIdentities(t *testing.T) {
 		return &tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1", Certificates: certs}
 	}
 	known, unknown := ca.pair(2, bob), otherCA.pair(3, bob)
-	super := func(c *zkcompat.Config) { c.TLS.SuperUser = subject }
+	super := func(c *testConfig) { c.TLS.SuperUser = subject }
 	for name, row := range map[string]struct {
 		auth                 zkcompat.ClientAuth
 		opts                 []option
@@ -230,7 +230,7 @@ func TestClientAuthModesMapCertificatesToIdentities(t *testing.T) {
 func TestStalledTLSHandshakesTimeOutWithoutBlockingOthers(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t, "ca")
-	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) {
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *testConfig) {
 		c.HandshakeTimeout = 3 * time.Second
 	})
 	var slow []net.Conn
@@ -258,7 +258,7 @@ func TestStalledTLSHandshakesTimeOutWithoutBlockingOthers(t *testing.T) {
 func TestServerCloseDoesNotWaitForTLSHandshake(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t, "ca")
-	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *zkcompat.Config) {
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()), func(c *testConfig) {
 		c.HandshakeTimeout = time.Hour
 	})
 	nc, err := net.Dial("tcp", ts.server.SecureAddr().String())
@@ -365,7 +365,7 @@ func TestIPACLMatchesIPv4AndIPv6ClientsOverTLS(t *testing.T) {
 	ca := newAuthority(t, "ca")
 	listener := &remoteAddrListener{}
 	ts := newTestServer(t, withUnifiedTLS(newCertFiles(t, ca, nil).load().Config()),
-		func(c *zkcompat.Config) {
+		func(c *testConfig) {
 			listener.Listener, c.Listen = c.Listen, listener
 		})
 	from := func(addr string) *rawClient {

@@ -31,10 +31,10 @@ func FuzzUnifiedListener(f *testing.F) {
 	tier := memtier.New(memtier.Options{})
 	sessions := memtier.NewSessions(tier, 50*time.Millisecond, time.Minute)
 	l := newPipeListener()
-	cfg := zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions,
-		Logger: slog.New(slog.DiscardHandler)}
+	cfg := testConfig{Config: zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions,
+		Logger: slog.New(slog.DiscardHandler)}}
 	withUnifiedTLS(newCertFiles(f, ca, nil).load().Config())(&cfg)
-	server, err := zkcompat.Listen(cfg)
+	server, err := cfg.listen()
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // writeCounter is a listener that counts the writes to its connections.
@@ -90,7 +89,7 @@ func TestTLSRecordEndsWithEachFrame(t *testing.T) {
 	ca := newAuthority(t, "ca")
 	counter := new(writeCounter)
 	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()),
-		func(c *zkcompat.Config) { counter.Listener, c.TLS.Listen = c.TLS.Listen, counter })
+		func(c *testConfig) { counter.Listener, c.TLS.Listen = c.TLS.Listen, counter })
 	c := ts.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
 	c.do(create("/small", "x"), jute.CodeOK)
 	c.do(create("/medium", strings.Repeat("x", 40_000)), jute.CodeOK)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // lastRequest is a traffic.Sink that keeps the latest request with one opcode.
@@ -31,7 +30,7 @@ func TestTrafficRecordOverTLSHasArrivalTimeAndClientPort(t *testing.T) {
 	t.Parallel()
 	ca, sink := newAuthority(t, "ca"), &lastRequest{op: jute.OpGetData}
 	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()),
-		func(c *zkcompat.Config) { c.Traffic = sink })
+		func(c *testConfig) { c.Traffic = sink })
 	c := ts.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
 	for range 5 {
 		sent := time.Now()
@@ -50,7 +49,7 @@ func TestTrafficRecordOverTLSHasArrivalTimeAndClientPort(t *testing.T) {
 func TestTrafficRecordOfFailedMultiHasError(t *testing.T) {
 	t.Parallel()
 	sink := &lastRequest{op: jute.OpMulti}
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Traffic = sink })
+	ts := newTestServer(t, func(c *testConfig) { c.Traffic = sink })
 	ts.connect().multi(create("/a", ""), remove("/missing"))
 	ts.waitFor("the request's record", func() bool { return sink.request.Load() != nil })
 	if got := sink.request.Load().Error; got != "NoNode" {

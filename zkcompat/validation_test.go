@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // slowValidator is a tier that blocks in Submit for the value "slow", until finish is called.
@@ -28,12 +27,10 @@ func newSlowValidator() *slowValidator {
 
 func hasSlowValue(op *tiers.Op) bool { return string(op.Data) == "slow" }
 
-func (v *slowValidator) install(cfg *zkcompat.Config) { v.Tier, cfg.Tier = cfg.Tier, v }
-
-func (v *slowValidator) Turns() *turns.Node {
-	node := turns.NewNode()
-	node.SetValidates(hasSlowValue)
-	return node
+func (v *slowValidator) install(cfg *testConfig) {
+	v.Tier, cfg.Tier = cfg.Tier, v
+	cfg.Turns = turns.NewNode()
+	cfg.Turns.SetValidates(hasSlowValue)
 }
 
 func (v *slowValidator) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {

@@ -21,13 +21,13 @@ func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 // the digests it knows, so the client could otherwise miss events. To transmit the digest,
 // confirmDigest reads an ACL, which is never served from a cache, and ignores the result.
 func confirmDigest(c *conn, s *slot) error {
-	cfg := &c.srv.cfg
-	if !cfg.SessionsWait || c.out.lastInFlight() == nil && cfg.WatchesOf(c) == 0 {
+	host := &c.srv.host
+	if !host.Agent || c.out.lastInFlight() == nil && host.WatchesOf(c) == 0 {
 		return c.reply(s, jute.CodeOK)
 	}
 	q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
-	p := cfg.Tier.Follow(c.srv.ctx, q, nil)
-	if cfg.Alone() { // the agent presents the digest when it rearms the watches
+	p := c.srv.cfg.Tier.Follow(c.srv.ctx, q, nil)
+	if host.Alone() { // the agent presents the digest when it rearms the watches
 		return c.reply(s, jute.CodeOK)
 	}
 	if !c.open(s) {

@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // busyUnwatchTier changes /a just before it removes a watch on /a, and changes /a and /a/b just
@@ -138,7 +137,7 @@ func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
 // A restarted member replays changes that the client has already seen.
 func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Alone = func() bool { return true } })
+	ts := newTestServer(t, func(c *testConfig) { c.Alone = func() bool { return true } })
 	writer := ts.connect()
 	seen := writer.do(create("/a", ""), jute.CodeOK).Zxid + 2
 	c := ts.resume(ts.connect(), seen)
@@ -159,7 +158,7 @@ func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		l := newPipeListener()
 		ts := newReadOnlyCapableServer(t, withListener(l),
-			func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })
+			func(c *testConfig) { c.SendOnAfter = time.Hour })
 		ts.tier.SetReadOnly(true)
 		c := &rawClient{t: t, nc: l.dial()}
 		defer c.nc.Close()
@@ -185,7 +184,7 @@ func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pendi
 // misses no change if the client restores it at another server.
 func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })
+	ts := newTestServer(t, func(c *testConfig) { c.Tier = outdatedCache{c.Tier} })
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
 	c.do(set("/a", "1"), jute.CodeOK)
@@ -206,7 +205,7 @@ func (failingReads) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.
 
 func TestAddWatchIsNotSetAheadOfEarlierWrite(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = failingReads{c.Tier} })
+	ts := newTestServer(t, func(c *testConfig) { c.Tier = failingReads{c.Tier} })
 	c := ts.connect()
 	release := ts.tier.Hold()
 	write := c.sendOp(create("/a", ""))
@@ -235,7 +234,7 @@ func (l *lateFailingRead) Follow(context.Context, tiers.Query, *tiers.Pending) *
 
 func TestAddWatchIsNotSetAheadOfWriteThatPrecedesFailedRead(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = &lateFailingRead{Tier: c.Tier} })
+	ts := newTestServer(t, func(c *testConfig) { c.Tier = &lateFailingRead{Tier: c.Tier} })
 	c := ts.connect()
 	release := ts.tier.Hold()
 	write, read := c.sendOp(create("/a", "")), c.sendOp(get("/a", false))
@@ -262,7 +261,7 @@ func (h heldRead) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.Pe
 func TestAddWatchIsNotSetAfterLaterWrite(t *testing.T) {
 	t.Parallel()
 	read := new(tiers.Pending)
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = heldRead{c.Tier, read} })
+	ts := newTestServer(t, func(c *testConfig) { c.Tier = heldRead{c.Tier, read} })
 	c := ts.connect()
 	release := ts.tier.Hold()
 	first := c.sendOp(create("/a", ""))

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
 )
@@ -117,7 +116,7 @@ func (o *console) isro(*conn) string {
 	if o.srv.cfg.Ready() != nil {
 		return "null"
 	}
-	if o.srv.cfg.ReadOnly() || o.srv.cfg.Alone() {
+	if o.srv.host.ReadOnly() || o.srv.host.Alone() {
 		return "ro"
 	}
 	return "rw"
@@ -142,7 +141,7 @@ func (o *console) setTraceMask(inSession *conn) string {
 // version returns the version string in the format that monitoring tools parse: the ZooKeeper
 // version, a dash, the build, and the build date in ZooKeeper's older format, which all tools
 // accept.
-func (i *ServerInfo) version() string {
+func (i *serverInfo) version() string {
 	own := strings.Map(func(r rune) rune {
 		if r == '.' || r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' ||
 			'A' <= r && r <= 'Z' {
@@ -150,16 +149,12 @@ func (i *ServerInfo) version() string {
 		}
 		return '-'
 	}, i.Version)
-	built := i.Built
-	if built.IsZero() {
-		built = time.Unix(0, 0)
-	}
-	return fmt.Sprintf("%s-strata-%s, built on %s", protocolVersion, cmp.Or(own, "devel"),
-		built.UTC().Format("01/02/2006 15:04 GMT"))
+	return fmt.Sprintf("%s-strata-%s, built on %s", protocolVersion, own,
+		i.Built.UTC().Format("01/02/2006 15:04 GMT"))
 }
 
 // heading returns the first lines of srvr and stat.
-func (i *ServerInfo) heading() string {
+func (i *serverInfo) heading() string {
 	h := "Zookeeper version: " + i.version() + "\n"
 	if i.ReadOnly {
 		h += "READ-ONLY mode; serving only read-only clients\n"
@@ -168,12 +163,12 @@ func (i *ServerInfo) heading() string {
 }
 
 func (o *console) srvr(*conn) string {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	return i.heading() + o.summary(&i)
 }
 
 // summary returns the statistics lines that "srvr" and "stat" share.
-func (o *console) summary(i *ServerInfo) string {
+func (o *console) summary(i *serverInfo) string {
 	var b strings.Builder
 	st := o.srv.Stats()
 	fmt.Fprintf(&b, "Latency min/avg/max: %d/%s/%d\n", ms(st.MinLatency), decimal(st.AvgLatency),
@@ -189,7 +184,7 @@ func (o *console) summary(i *ServerInfo) string {
 }
 
 func (o *console) stat(inSession *conn) string {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	var b strings.Builder
 	b.WriteString(i.heading() + "Clients:\n")
 	for _, c := range o.srv.clients.all() {
@@ -270,7 +265,7 @@ func lastOp(f *metrics) string {
 // members. Settings of ZooKeeper's server-to-server protocol, which Strata does not use, are
 // reported as 0.
 func (o *console) conf(*conn) string {
-	i := o.srv.cfg.Server()
+	i := o.srv.info()
 	port, securePort := portOf(o.srv.cfg.Listen), -1
 	if o.srv.cfg.TLS != nil {
 		securePort = portOf(o.srv.cfg.TLS.Listen)
@@ -278,7 +273,7 @@ func (o *console) conf(*conn) string {
 	text := fmt.Sprintf("clientPort=%d\nsecureClientPort=%d\ndataDir=%s\ndataDirSize=%d\n"+
 		"dataLogDir=%s\ndataLogSize=%d\ntickTime=%d\nmaxClientCnxns=%d\nminSessionTimeout=%d\n"+
 		"maxSessionTimeout=%d\nclientPortListenBacklog=-1\nserverId=%d\n",
-		port, securePort, i.DataDir, i.DataDirSize, i.DataDir, i.LogDirSize, ms(o.srv.cfg.Tick),
+		port, securePort, i.DataDir, i.DataDirSize, i.DataDir, i.DataDirSize, ms(o.srv.cfg.Tick),
 		o.srv.cfg.MaxPerAddress, ms(o.srv.cfg.MinTimeout), ms(o.srv.cfg.MaxTimeout), i.ID)
 	if i.Membership == "" {
 		return text + "\n"
@@ -311,8 +306,8 @@ func portOf(l net.Listener) int {
 }
 
 func (o *console) dirs(*conn) string {
-	i := o.srv.cfg.Server()
-	return fmt.Sprintf("datadir_size: %d\nlogdir_size: %d\n", i.DataDirSize, i.LogDirSize)
+	i := o.srv.info()
+	return fmt.Sprintf("datadir_size: %d\nlogdir_size: %d\n", i.DataDirSize, i.DataDirSize)
 }
 
 func (o *console) envi(*conn) string {

@@ -11,10 +11,11 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/zkhost"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-func enableAllWords(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} }
+func enableAllWords(c *testConfig) { c.FourLetterWords = []string{"*"} }
 
 func TestWordsThatListSessionsOrChangeStateAreOffByDefault(t *testing.T) {
 	t.Parallel()
@@ -100,9 +101,9 @@ func TestMntrReportsServerMetrics(t *testing.T) {
 			t.Errorf("%s = %q, want %q", k, keys[k], want)
 		}
 	}
-	leader := newTestServer(t, func(c *zkcompat.Config) {
-		c.Server = func() zkcompat.ServerInfo {
-			return zkcompat.ServerInfo{Mode: "leader", Version: "0.1 beta/2", Followers: 2,
+	leader := newTestServer(t, func(c *testConfig) {
+		c.Info = func() zkhost.Info {
+			return zkhost.Info{Mode: "leader", Version: "0.1 beta/2", Followers: 2,
 				SyncedFollowers: 1, Started: time.Now()}
 		}
 	})

@@ -10,17 +10,15 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"syscall"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/server"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/simple"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 func main() {
@@ -67,23 +65,12 @@ func run(ctx context.Context, out io.Writer, dir, listen string) (err error) {
 		return err
 	}
 
-	listener, err := net.Listen("tcp", listen)
+	srv, err := server.Start(ctx, node, server.Config{ZKListen: listen})
 	if err != nil {
 		return err
 	}
-	clients, err := zkcompat.Listen(zkcompat.Config{
-		Listen:   listener,
-		Tier:     node.Tier(),
-		Sessions: node.Sessions(),
-		Ready:    node.ReadyErr,
-		Applied:  node.Zxid,
-		Logger:   slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, clients.Close(context.WithoutCancel(ctx))) }()
-	fmt.Fprintf(out, "serving clients at %v\n", clients.Addr())
+	defer func() { err = errors.Join(err, srv.Close()) }()
+	fmt.Fprintf(out, "serving clients at %v\n", srv.Addrs().ZK)
 	<-ctx.Done()
 	return nil
 }

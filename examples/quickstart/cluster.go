@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,15 +11,15 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/server"
 )
 
 // member is a cluster member with its ZooKeeper listener. In production, each has its own process.
 type member struct {
-	name    string
-	node    *coord.Node
-	clients *zkcompat.Server // serves ZooKeeper clients
-	alive   bool
+	name   string
+	node   *coord.Node
+	server *server.Server // serves ZooKeeper clients
+	alive  bool
 }
 
 // cluster is three members in this process, with their data in a temporary directory.
@@ -64,39 +62,17 @@ func open(ctx context.Context, name, dir string, join []string) (*member, error)
 	if err != nil {
 		return nil, err
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	srv, err := server.Start(ctx, node, server.Config{ZKListen: "127.0.0.1:0"})
 	if err != nil {
 		return nil, errors.Join(err, node.Close())
 	}
-	clients, err := zkcompat.Listen(zkcompat.Config{
-		Listen:     listener,
-		Tier:       node.Tier(),
-		Sessions:   node.Sessions(),
-		Ready:      node.ReadyErr,
-		Tick:       tick,
-		MinTimeout: 2 * tick,
-		MaxTimeout: 20 * tick,
-		Logger:     slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return nil, errors.Join(err, listener.Close(), node.Close())
-	}
-	return &member{name: name, node: node, clients: clients, alive: true}, nil
+	return &member{name: name, node: node, server: srv, alive: true}, nil
 }
 
 // kill simulates a crash: the member stops without notifying its peers or clients.
 func (m *member) kill() error {
 	m.alive = false
-	gone, cancel := context.WithCancel(context.Background())
-	cancel() // close client connections without waiting for in-flight requests
-	return errors.Join(m.node.Abort(), ignore(m.clients.Close(gone), context.Canceled))
-}
-
-func ignore(err, target error) error {
-	if errors.Is(err, target) {
-		return nil
-	}
-	return err
+	return errors.Join(m.node.Abort(), m.server.Close())
 }
 
 // close kills the remaining members and deletes their data. It skips the graceful shutdown, because
@@ -113,7 +89,7 @@ func (c *cluster) close() error {
 
 // legacy connects an unmodified ZooKeeper client to m.
 func (m *member) legacy() (*zk.Conn, error) {
-	conn, _, err := zk.Connect([]string{m.clients.Addr().String()}, 10*time.Second,
+	conn, _, err := zk.Connect([]string{m.server.Addrs().ZK.String()}, 10*time.Second,
 		zk.WithLogger(silent{}))
 	return conn, err
 }

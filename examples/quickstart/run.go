@@ -55,7 +55,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	for _, m := range c.members {
-		s.logf("%s is ready and serves ZooKeeper clients at %v", m.name, m.clients.Addr())
+		s.logf("%s is ready and serves ZooKeeper clients at %v", m.name, m.server.Addrs().ZK)
 	}
 	s.logf("%s is the leader", d.first.name)
 	defer func() {

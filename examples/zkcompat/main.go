@@ -1,5 +1,6 @@
 // Zkcompat embeds a member with a ZooKeeper-compatible listener, and connects to it with an
-// unmodified ZooKeeper client.
+// unmodified ZooKeeper client. It calls package zkcompat directly, which links less code than
+// package server and serves only that protocol. See examples/server for all listeners.
 //
 //	go run ./examples/zkcompat
 package main
@@ -31,6 +32,17 @@ func main() {
 	}
 }
 
+// serve accepts ZooKeeper clients on listener. Readiness, read-only mode and failover follow the
+// state of the node.
+func serve(node *coord.Node, listener net.Listener) (*zkcompat.Server, error) {
+	return zkcompat.Listen(zkcompat.Config{
+		Listen:   listener,
+		Tier:     node.Tier(),
+		Sessions: node.Sessions(),
+		Logger:   slog.New(slog.DiscardHandler),
+	})
+}
+
 func run(ctx context.Context, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "strata-zkcompat-")
 	if err != nil {
@@ -50,13 +62,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	clients, err := zkcompat.Listen(zkcompat.Config{
-		Listen:   listener,
-		Tier:     node.Tier(),
-		Sessions: node.Sessions(),
-		Ready:    node.ReadyErr,
-		Logger:   slog.New(slog.DiscardHandler),
-	})
+	clients, err := serve(node, listener)
 	if err != nil {
 		return err
 	}

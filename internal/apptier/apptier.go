@@ -67,9 +67,6 @@ type Entry struct {
 	Cluster clusterquery.Cluster
 	// ExpiringAgents returns the expiring certificates of the agents that are connected to the node.
 	ExpiringAgents func() certs.Expiring
-	// Followers returns the result of strong.Tier.Followers for the node's member, if it runs one.
-	// It is nil for an agent.Agent.
-	Followers func() map[string]bool
 	// Sessions returns the directory of the node's member, or nil while it runs none. The function
 	// is nil for an agent.Agent.
 	Sessions func() sessioninfo.Directory

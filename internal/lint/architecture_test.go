@@ -27,9 +27,12 @@ var layers = []layer{
 		uses:     []string{"interfaces"},
 	},
 	{
-		name:     "traffic",
-		packages: []string{"traffic", "internal/traffic"},
-		uses:     []string{"interfaces", "shared"},
+		name: "traffic",
+		packages: []string{
+			"traffic", "internal/traffic",
+			"internal/zkhost", // passes a node's rate limits to the ZooKeeper listener
+		},
+		uses: []string{"interfaces", "shared"},
 	},
 	{
 		name:     "tiers",

@@ -1,4 +1,4 @@
-package server
+package agentconn
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -24,7 +23,7 @@ import (
 type offlineSessions struct {
 	tiers.SafeSessions // the cluster's session table
 
-	agent  *agentNode
+	conn   *Conn
 	ctx    context.Context
 	stop   context.CancelFunc
 	work   sync.WaitGroup
@@ -44,6 +43,11 @@ type offlineSession struct {
 	needsQuorum bool
 }
 
+var (
+	_ tiers.SeenSessions     = (*offlineSessions)(nil)
+	_ tiers.ReadOnlySessions = (*offlineSessions)(nil)
+)
+
 // quorumPollInterval is how often the agent checks whether such a session can be attached.
 const quorumPollInterval = 250 * time.Millisecond
 
@@ -58,15 +62,16 @@ const maxOfflineTimeout = 40 * time.Second
 // resume its session.
 var errSwitchingClusters = errors.New("cannot resume a session while the agent switches clusters: reconnect")
 
-func newOfflineSessions(a *agentNode) *offlineSessions {
+// serveOffline implements zkhost.Host.ServeOffline.
+func (c *Conn) serveOffline(t tiers.Tier, table tiers.SafeSessions) (tiers.Tier, tiers.SafeSessions, func()) {
 	v := &offlineSessions{
-		SafeSessions: a.conn.Sessions(), agent: a, last: firstOfflineGrip,
+		SafeSessions: table, conn: c, last: firstOfflineGrip,
 		here: make(map[uint64]offlineSession),
 		ids:  make(map[tiers.SessionID]int),
 	}
 	rand.Read(v.secret[:])
 	v.ctx, v.stop = context.WithCancel(context.Background())
-	return v
+	return offlineGuardTier{t, v}, v, v.close
 }
 
 // close stops the background goroutine.
@@ -86,7 +91,7 @@ var errNoMember = errors.New("no member is reachable")
 func (v *offlineSessions) atMember(
 	parent context.Context, handshake func(context.Context) (tiers.Lease, error),
 ) (tiers.Lease, error) {
-	conn := v.agent.conn
+	conn := v.conn
 	if conn.Isolated() && !conn.Client.Cut() { // a cut client fails immediately, with the cause
 		return tiers.Lease{}, errNoMember
 	}
@@ -114,7 +119,7 @@ func (v *offlineSessions) atMember(
 // cluster, so that the session expires: its client's zxid and watches belong to the previous one.
 func (v *offlineSessions) password(id tiers.SessionID) (p [16]byte) {
 	mac := hmac.New(sha256.New, v.secret[:])
-	generation := v.agent.Tier().Contract("/").Generation
+	generation := v.conn.Tier.Contract("/").Generation
 	_ = binary.Write(mac, binary.BigEndian, []int64{int64(id), int64(generation)}) // never fails
 	copy(p[:], mac.Sum(nil))
 	return p
@@ -186,15 +191,6 @@ func (v *offlineSessions) SafeUntil(id tiers.SessionID) time.Time {
 	return v.SafeSessions.SafeUntil(id)
 }
 
-// ownershipFile returns the path of the file that records which sessions own ephemeral znodes
-// (zkcompat.Config.OwnershipFile). It returns "" if the agent has no directory.
-func ownershipFile(dir string) string {
-	if dir == "" {
-		return ""
-	}
-	return filepath.Join(dir, "ownership")
-}
-
 // enter registers a client connection whose session is not attached at a member.
 func (v *offlineSessions) enter(x offlineSession, password []byte, timeout time.Duration) tiers.Lease {
 	l := tiers.Lease{ID: x.session, Timeout: min(max(timeout, time.Second), maxOfflineTimeout)}
@@ -215,9 +211,9 @@ func (v *offlineSessions) enter(x offlineSession, password []byte, timeout time.
 // disconnectWhenOnline disconnects each offline client once the cluster can attach its session. It
 // returns when no such client is left.
 func (v *offlineSessions) disconnectWhenOnline() {
-	for v.agent.conn.Client.Ready(v.ctx) == nil {
+	for v.conn.Client.Ready(v.ctx) == nil {
 		var due []offlineSession
-		quorumLost := v.agent.conn.Client.Alone()
+		quorumLost := v.conn.Client.Alone()
 		v.mu.Lock()
 		for grip, x := range v.here {
 			if !x.needsQuorum || !quorumLost {
