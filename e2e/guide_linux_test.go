@@ -23,6 +23,7 @@ func TestSecurityGuideCommandsWork(t *testing.T) {
 		"cluster":    testSecuredCluster,
 		"clients":    testClientAuthentication,
 		"revocation": testTokenAndRevocation,
+		"reissue":    testReplacedCertificateKeepsLocks,
 	}, map[string]string{
 		"DigestLoginModule required": "a JAAS file, not a command",
 		"nightly: {role: backup":     "a file format with abbreviated tokens, not a command",
