@@ -179,7 +179,6 @@ var notInTable = []string{
 	"coord.Node.MemberList", "coord.Node.Voters", "config.Reader.Concerned", "config.Reader.Report",
 	// These are deprecated names, or steps that only members and other calls run.
 	"lock.Lease.Look", "config.Reader.Tell", "release.Plan.Pack", "rollout.Steerer.Step",
-	"limits.Follow",
 }
 
 func TestContractTableCoversEveryBlockingCall(t *testing.T) {

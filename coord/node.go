@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/session"
@@ -105,6 +106,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
 	cfg.queries, cfg.turns = new(fanout.Responder), turns.NewNode()
+	if s, ok := cfg.Traffic.(gate.Sink); ok {
+		cfg.Traffic, cfg.serverGate = s.Sink, s.Gate
+	}
 	n.logs = logqueue.Open(cfg.Logger)
 	cfg.Logger = n.logs.Logger
 	n.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
@@ -218,8 +222,9 @@ func spanKindOf(r Role) traffic.StepKind {
 	return traffic.Inside
 }
 
-// Stats holds a node's client-side statistics, such as its requests since Open.
-type Stats = tally.Stats
+// Stats holds a node's client-side statistics, such as its requests since Open. See [traffic.Stats]
+// for the fields.
+type Stats = traffic.Stats
 
 // countsRequests reports whether the application's requests are counted. Agents always count them.
 // On a member, counting costs almost as much as a local read, so it is enabled only by Tag, Traffic

@@ -2,30 +2,27 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // gate returns the gate that throttles the member's agents.
-func (m *member) gate() *limits.Gate {
-	if m.cfg.Limits != nil {
-		return m.cfg.Limits
+func (m *member) gate() *gate.Gate {
+	if m.cfg.serverGate != nil {
+		return m.cfg.serverGate
 	}
 	return &m.defaultGate
 }
 
 var _ gate.Owner = (*member)(nil)
 
-// DefaultGate returns the gate that the member keeps in sync with the cluster, or nil if the
-// application has set Config.Limits. Package server throttles its own clients with the same gate,
-// so that a limit applies to the member as a whole.
-func (m *member) DefaultGate() *limits.Gate {
-	if m.cfg.Limits != nil {
+// DefaultGate implements gate.Owner.
+func (m *member) DefaultGate() *gate.Gate {
+	if m.cfg.serverGate != nil {
 		return nil
 	}
 	return &m.defaultGate
@@ -46,16 +43,7 @@ func (m *member) followLimits(ctx context.Context) {
 		}
 	}
 
-	err := limits.Follow(ctx, limitsReader{m.tier, &m.limitsWatcher}, g, func(all []limits.Limit) {
-		names := make([]string, len(all))
-		for i := range all {
-			names[i] = all[i].Name()
-		}
-		m.log.Info("client rate limits changed", "limits", names)
-	})
-	if err != nil && !errors.Is(err, tiers.ErrClosed) {
-		m.log.Warn("stopped receiving rate limit updates: restart this process", "err", err)
-	}
+	throttle.Follow(ctx, limitsReader{m.tier, &m.limitsWatcher}, g, m.log)
 }
 
 // clientWatches returns a total number of watches without the member's own watch on the limits.

@@ -23,9 +23,9 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/traffic/trafficmetrics"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/trafficprom"
 )
 
 // adminAPI holds the handlers of the admin API that need a node. They respond with 503 until then.
@@ -156,8 +156,7 @@ func (s *Server) adminConfig() admin.Config {
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits,
-			trafficprom.New(api.requests.Recorder, api.requests.Advice,
-				trafficprom.WithRoutes(s.routePrefixes)),
+			trafficmetrics.New(api.requests.Recorder, api.requests.Advice, s.routePrefixes),
 			&httpapi.ShardMetrics{Groups: api.shards.LabeledGroups},
 			&httpapi.SessionMetrics{Expired: api.sessions.Expired}, s.logs.collector(),
 		},

@@ -27,6 +27,7 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // servedCluster is a simulated cluster whose servers have opened their own nodes. Node i is named
@@ -243,7 +244,7 @@ func TestLimitOnBusiestSessionThrottlesOnlyThatGoClient(t *testing.T) {
 		if len(sessions) == 0 {
 			t.Fatal("the report lists no sessions, want that of the writes")
 		}
-		c.request(c.servers[0], "PUT /v1/limits?rate=2&session="+sessions[0].Name, new(gate.Limit))
+		c.request(c.servers[0], "PUT /v1/limits?rate=2&session="+sessions[0].Name, new(traffic.Limit))
 		<-time.After(time.Second)
 		if took := write(flooder); took < 9*time.Second {
 			t.Errorf("20 writes at 2 per second took %v, want at least 9s", took)
@@ -279,7 +280,7 @@ func TestDryRunAndLimitListCoverAllMembers(t *testing.T) {
 			t.Errorf("client = %+v, want throttled requests of the agent at 10.0.1.1 at m2", v)
 		}
 
-		c.request(c.servers[0], "PUT /v1/limits?path=/app&rate=5", new(gate.Limit))
+		c.request(c.servers[0], "PUT /v1/limits?path=/app&rate=5", new(traffic.Limit))
 		<-time.After(time.Second)
 		c.poll(a, "/app/x", 20)
 		r := c.get(c.servers[0], "/v1/limits/cluster")

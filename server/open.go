@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
-	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
@@ -26,7 +25,7 @@ import (
 // of the call, so probes and "strata status" work while a large data directory loads. DNS queries
 // for services get SERVFAIL meanwhile. The server owns the node and closes it in [Server.Close].
 //
-// OpenNode replaces cfg.Traffic and cfg.Limits with the server's, and provides defaults for
+// OpenNode replaces cfg.Traffic with the server's, and provides defaults for
 // Logger, ClientAddress, MaxTxn and MaxAgents. If coord.Open fails, /readyz reports the error, and
 // the call may be repeated with the same role. After any other error, close the server.
 func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, error) {
@@ -62,7 +61,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 }
 
 func (s *Server) completeNodeConfig(cfg *coord.Config) {
-	cfg.Traffic, cfg.Limits = s.api.requests.Sink, s.api.limits.Gate
+	cfg.Traffic = gate.Sink{Sink: s.api.requests.Sink, Gate: s.api.limits.Gate}
 	if cfg.Role == coord.Auto {
 		s.api.requests.SeparateAgents()
 	}
@@ -176,8 +175,8 @@ func (s *Server) adopt(node Node) error {
 }
 
 // defaultGateOf returns the gate with which a voter or replica enforces the cluster's rate limits.
-// It returns nil for other roles, and if the application has set coord.Config.Limits.
-func defaultGateOf(n *coord.Node) *limits.Gate {
+// It returns nil for other roles, and if another server has opened the node.
+func defaultGateOf(n *coord.Node) *gate.Gate {
 	if m, ok := entryOf(n).Startup.(gate.Owner); ok {
 		return m.DefaultGate()
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,7 +17,7 @@ func TestClientWatchCountExcludesOwnWatches(t *testing.T) {
 	node, err := coord.Open(t.Context(), coord.Config{
 		Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0",
 		// Otherwise the member sets a watch on the limits, which can distort one concurrent count.
-		Limits: new(limits.Gate),
+		Traffic: gate.Sink{Gate: new(gate.Gate)},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,6 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -128,7 +127,7 @@ func serverSections(t *testing.T, node memoryNode) (discoveryRows, shardRows, tr
 	}
 	defer s.Close()
 	exerciseDiscovery(t, s.dns.metrics, node)
-	if err := s.api.limits.Gate.Set([]gate.Limit{{Tag: "web", Rate: 1}}); err != nil {
+	if err := s.api.limits.Gate.Set([]traffic.Limit{{Tag: "web", Rate: 1}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 100 { // enough to be reported as polling

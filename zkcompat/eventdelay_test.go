@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // If a client's reads of a znode are rate-limited, its events for that znode are delayed until it
@@ -99,7 +100,7 @@ func TestRateLimitDelaysWatchEvents(t *testing.T) {
 		},
 		"the delay is at most a quarter of the session timeout": func(t *testing.T, g *gate.Gate,
 			noisy, other *rawClient) {
-			setLimit(t, g, gate.Limit{Path: "/busy", Rate: 0.001})
+			setLimit(t, g, traffic.Limit{Path: "/busy", Rate: 0.001})
 			noisy.do(get("/busy", true), jute.CodeOK)
 			other.do(set("/busy", ""), jute.CodeOK)
 			if took := elapsed(func() { noisy.expectEvent(data, "/busy") }); took != time.Second {
@@ -113,7 +114,7 @@ func TestRateLimitDelaysWatchEvents(t *testing.T) {
 				newTestServer(t, withListener(l), withGate(g))
 				noisy, other := l.connect(t), l.connect(t)
 				other.do(create("/busy", ""), jute.CodeOK)
-				setLimit(t, g, gate.Limit{Path: "/busy", Op: "getData", Rate: 2})
+				setLimit(t, g, traffic.Limit{Path: "/busy", Op: "getData", Rate: 2})
 				noisy.do(get("/busy", true), jute.CodeOK)
 				test(t, g, noisy, other)
 			})
@@ -128,7 +129,7 @@ func TestDelayedEventPrecedesReplyThatShowsChange(t *testing.T) {
 		ts := newTestServer(t, mode, withGate(g))
 		noisy, other := ts.connect(), ts.connect()
 		other.do(create("/busy", ""), jute.CodeOK)
-		setLimit(t, g, gate.Limit{Path: "/busy", Op: "getData", Rate: 0.001})
+		setLimit(t, g, traffic.Limit{Path: "/busy", Op: "getData", Rate: 0.001})
 		noisy.do(get("/busy", true), jute.CodeOK)
 		for i := range 100 {
 			other.do(set("/busy", ""), jute.CodeOK)

@@ -9,12 +9,13 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // setLimit replaces the limits of g with l.
-func setLimit(t *testing.T, g *gate.Gate, l gate.Limit) {
+func setLimit(t *testing.T, g *gate.Gate, l traffic.Limit) {
 	t.Helper()
-	if err := g.Set([]gate.Limit{l}); err != nil {
+	if err := g.Set([]traffic.Limit{l}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -35,7 +36,7 @@ func TestConcurrencyLimitQueuesRequestsInOrder(t *testing.T) {
 		ts := newTestServer(t, mode, withGate(g))
 		noisy, quiet := ts.connect(), ts.connect()
 		noisy.do(get("/", false), jute.CodeOK) // sent before the limit exists
-		setLimit(t, g, gate.Limit{Tag: "noisy", Op: "write", Concurrent: 1})
+		setLimit(t, g, traffic.Limit{Tag: "noisy", Op: "write", Concurrent: 1})
 		noisy.setTag("noisy")
 		release := ts.tier.Hold()
 		var want []int32
@@ -84,7 +85,7 @@ func TestThrottledClientKeepsSession(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		ts := newTestServer(t, withListener(l), withGate(g))
 		noisy := l.connect(t)
-		setLimit(t, g, gate.Limit{Session: fmt.Sprintf("%x", noisy.SessionID), Rate: 0.001})
+		setLimit(t, g, traffic.Limit{Session: fmt.Sprintf("%x", noisy.SessionID), Rate: 0.001})
 		const requests = 30
 		var work sync.WaitGroup
 		work.Go(func() {

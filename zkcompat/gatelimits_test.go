@@ -39,7 +39,7 @@ func TestSessionLimitDelaysNewClients(t *testing.T) {
 	forEachIOMode(t, func(t *testing.T, mode option) {
 		g, recorder := gate.New(), new(connectRecorder)
 		ts := newTestServer(t, mode, func(c *testConfig) { c.Gate, c.Traffic = g, recorder })
-		setLimit(t, g, gate.Limit{Client: "127.0.0.1", Sessions: 2})
+		setLimit(t, g, traffic.Limit{Client: "127.0.0.1", Sessions: 2})
 		count := func() gate.Count { return g.Counts(time.Now())[0] }
 		first, second := ts.connect(), ts.connect()
 		queueClient := func() *rawClient {
@@ -89,7 +89,7 @@ func TestSessionLimitDisconnectsBeforeHandshakeTimeout(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		newTestServer(t, withListener(l), withGate(g))
-		setLimit(t, g, gate.Limit{Client: "10.0.0.0/24", Sessions: 1})
+		setLimit(t, g, traffic.Limit{Client: "10.0.0.0/24", Sessions: 1})
 		connectFrom := func(ip string) *rawClient {
 			ours, theirs := net.Pipe()
 			t.Cleanup(func() { ours.Close() })
@@ -125,7 +125,7 @@ func TestWatchLimitDelaysExtraWatch(t *testing.T) {
 			quiet.do(create(fmt.Sprint("/", i), ""), jute.CodeOK)
 		}
 		noisy.do(get("/0", true), jute.CodeOK) // set before the limit exists
-		setLimit(t, g, gate.Limit{Session: fmt.Sprintf("%x", noisy.SessionID), Watches: 2})
+		setLimit(t, g, traffic.Limit{Session: fmt.Sprintf("%x", noisy.SessionID), Watches: 2})
 		expectLatency := func(q jute.NodeOp, minLatency, maxLatency time.Duration) {
 			t.Helper()
 			start := time.Now()

@@ -21,7 +21,7 @@ func TestLimitAndDryRunMatchEveryPathOfMulti(t *testing.T) {
 			requests := recorder.Follow(func(r *traffic.Request) bool { return r.Op == op.String() })
 			defer requests.Close()
 			ts := newTestServer(t, withGate(g), func(cfg *testConfig) { cfg.Traffic = recorder })
-			c, limit := ts.connect(), gate.Limit{Path: "/limited", Rate: 0.001}
+			c, limit := ts.connect(), traffic.Limit{Path: "/limited", Rate: 0.001}
 			setLimit(t, g, limit)
 			c.expectReply(c.send(op, jute.AppendMulti(nil, parts)), jute.CodeOK)
 

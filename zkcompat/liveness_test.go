@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // setDataFrames returns n setData requests for path, each with a value of the given size.
@@ -47,11 +48,11 @@ func TestBackloggedSessionExpiresAfterClientHostDies(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		n, size int
-		limits  []gate.Limit
+		limits  []traffic.Limit
 	}{
 		"waiting for replies": {n: 1100, size: 1},
 		"waiting for memory":  {n: 8, size: 900 << 10},
-		"rate-limited":        {n: 500, size: 1, limits: []gate.Limit{{Op: "write", Rate: 0.001}}},
+		"rate-limited":        {n: 500, size: 1, limits: []traffic.Limit{{Op: "write", Rate: 0.001}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {

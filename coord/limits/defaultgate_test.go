@@ -13,9 +13,11 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,16 +32,16 @@ func timeWrites(t *testing.T, tier tiers.Tier) time.Duration {
 }
 
 func TestMemberEnforcesClusterLimitsOnce(t *testing.T) {
-	for name, g := range map[string]*limits.Gate{"default gate": nil, "own gate": new(limits.Gate)} {
+	for name, g := range map[string]*gate.Gate{"default gate": nil, "own gate": new(gate.Gate)} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				c := seeded.NewCluster(t, 1,
-					coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Limits = g }))
+					coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Traffic = gate.Sink{Gate: g} }))
 				a := c.Agent(c.AddAgent(func(cfg *agent.Config) { cfg.Tag = "report" }))
 				if g != nil {
 					ctx, cancel := context.WithCancel(t.Context())
-					done := make(chan error)
-					go func() { done <- limits.Follow(ctx, c.Node(0), g, nil) }()
+					done := make(chan struct{})
+					go func() { defer close(done); throttle.Follow(ctx, c.Node(0), g, slog.New(slog.DiscardHandler)) }()
 					defer func() { cancel(); <-done }()
 				}
 				limit := limits.Limit{Op: "write", Rate: 5}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
@@ -19,7 +20,7 @@ func TestOpeningChangeFeedCountsTowardReadLimit(t *testing.T) {
 		if err := g.Set([]limits.Limit{{Path: "/a", Op: gate.ReadOps, Rate: 1}}); err != nil {
 			t.Fatal(err)
 		}
-		limited := limits.Over(tree, g, netip.MustParseAddr("10.0.0.1"), "")
+		limited := throttle.Over(tree, g, netip.MustParseAddr("10.0.0.1"), "")
 		open := func(path string) error {
 			feed, err := tiers.FeedOf(limited, tiers.FeedQuery{Path: path})
 			if err == nil {

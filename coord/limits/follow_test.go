@@ -1,12 +1,17 @@
 package limits_test
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
@@ -38,8 +43,10 @@ func TestFollowLoadsLimitsOnceTierBecomesAvailable(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		tier, done := &refusingTier{Tier: m}, make(chan error, 1)
-		go func() { done <- limits.Follow(ctx, refusingTree{tier}, g, nil) }()
+		tier := &refusingTier{Tier: m}
+		var log bytes.Buffer
+		var work sync.WaitGroup
+		work.Go(func() { throttle.Follow(ctx, refusingTree{tier}, g, slog.New(slog.NewTextHandler(&log, nil))) })
 		<-time.After(time.Minute)
 		tier.available.Store(true)
 		<-time.After(2 * time.Second)
@@ -47,8 +54,9 @@ func TestFollowLoadsLimitsOnceTierBecomesAvailable(t *testing.T) {
 			t.Errorf("the gate has %d limits, want 1", got)
 		}
 		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("Follow() = %v, want nil", err)
+		work.Wait()
+		if strings.Contains(log.String(), "WARN") {
+			t.Errorf("log = %q, want no warning", &log)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
-	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,16 +17,16 @@ import (
 type gatedCluster struct {
 	*coordtest.Cluster
 	members      int
-	gate         *limits.Gate
+	gate         *gate.Gate
 	noisy, quiet *agent.Agent
 	noisyHost    string
 }
 
 func newGatedCluster(t *testing.T, members int) *gatedCluster {
 	t.Helper()
-	c := &gatedCluster{members: members, gate: new(limits.Gate)}
+	c := &gatedCluster{members: members, gate: new(gate.Gate)}
 	c.Cluster = seeded.NewCluster(t, members, coordtest.Configure(func(_ int, cfg *coord.Config) {
-		cfg.Limits, cfg.Tick = c.gate, time.Second
+		cfg.Traffic, cfg.Tick = gate.Sink{Gate: c.gate}, time.Second
 	}))
 	noisy := c.AddAgent(func(cfg *agent.Config) { cfg.Tag = "report" })
 	quiet := c.AddAgent(func(cfg *agent.Config) { cfg.Tag = "shop" })

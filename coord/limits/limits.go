@@ -4,20 +4,14 @@
 //
 //	err := limits.Set(ctx, node, limits.Limit{Client: "10.0.0.7", Rate: 100})
 //
-// [Set], [Remove] and [List] correspond to the "strata limit" commands. [Follow], [Over] and
-// [Count] are low-level functions for custom servers, such as one that uses package zkcompat
-// directly. Packages coord and server call them as needed.
+// [Set], [Remove] and [List] correspond to the "strata limit" commands.
 package limits
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -25,24 +19,20 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // Limit selects requests by client, session, identity, tag, path or operation, and restricts their
-// rate or resource usage. Each member and agent enforces it independently. See [gate.Limit] for the
-// fields.
-type Limit = gate.Limit
+// rate or resource usage. Each member and agent enforces it independently. See [traffic.Limit] for
+// the fields.
+type Limit = traffic.Limit
 
 // Tree provides access to the cluster. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
-
-// limitsPath has one child znode per limit. A limit that expires is a TTL znode, so the cluster
-// deletes it.
-const limitsPath = tiers.OwnPath + "/limits"
-
-func pathOf(name string) string { return limitsPath + "/" + url.PathEscape(name) }
 
 var (
 	// administrator is the identity that bypasses ACLs when limits are changed at a member. For
@@ -52,7 +42,7 @@ var (
 	readable = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 )
 
-// ErrTooMany is returned by [Set] if the cluster already has [gate.MostLimits] limits.
+// ErrTooMany is returned by [Set] if the cluster already has the maximum of 100 limits.
 var ErrTooMany = ctxerr.NewResult("too many rate limits: remove an existing one first")
 
 // Set stores a rate limit, replacing any limit that selects the same requests. It retries until ctx
@@ -62,10 +52,10 @@ var ErrTooMany = ctxerr.NewResult("too many rate limits: remove an existing one 
 // Set returns strata.ErrBadArguments for an invalid limit, [ErrTooMany] or strata.ErrNoAuth. If ctx
 // is done first, it returns strata.ErrUnavailable or strata.ErrUnknownOutcome.
 func Set(ctx context.Context, t Tree, l Limit) error {
-	if err := l.Complete(); err != nil {
+	if err := gate.Complete(&l); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
-	znode := tiers.Op{Kind: tiers.OpCreate, Path: pathOf(l.Name()), ACL: readable}
+	znode := tiers.Op{Kind: tiers.OpCreate, Path: throttle.PathOf(l.Name()), ACL: readable}
 	if !l.Until.IsZero() {
 		l.Until = l.Until.UTC().Truncate(time.Millisecond)
 		znode.Mode, znode.TTL = tiers.PersistentTTL, min(time.Until(l.Until), tiers.MaxTTL).
@@ -119,7 +109,7 @@ func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 }
 
 func makeParent(ctx context.Context, t tiers.Tier) error {
-	return steps.Ensure(ctx, tiers.As(t, administrator...), limitsPath, nil, readable)
+	return steps.Ensure(ctx, tiers.As(t, administrator...), throttle.Dir, nil, readable)
 }
 
 func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
@@ -132,10 +122,10 @@ func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
 // no such limit exists, and otherwise the same errors as [Set].
 func Remove(ctx context.Context, t Tree, l Limit) error {
 	l.Rate, l.Bytes, l.Concurrent, l.Watches, l.Sessions = 1, 0, 0, 0, 0
-	if err := l.Complete(); err != nil {
+	if err := gate.Complete(&l); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
-	old := tiers.Op{Kind: tiers.OpDelete, Path: pathOf(l.Name()), Version: tiers.AnyVersion}
+	old := tiers.Op{Kind: tiers.OpDelete, Path: throttle.PathOf(l.Name()), Version: tiers.AnyVersion}
 	attempts := 0
 	err := retry.Do(ctx, retry.Transient, func() error {
 		attempts++
@@ -181,89 +171,20 @@ func (e *noLimitError) Unwrap() error { return tiers.ErrNoNode }
 
 // List returns the unexpired limits, sorted by name. It returns the errors of data.Children.
 func List(ctx context.Context, t Tree) (all []Limit, err error) {
-	names, err := data.Children(ctx, t, limitsPath)
+	names, err := data.Children(ctx, t, throttle.Dir)
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil, nil
 	}
 	for _, name := range names {
-		text, _, err := data.Get(ctx, t, limitsPath+"/"+name)
+		text, _, err := data.Get(ctx, t, throttle.Dir+"/"+name)
 		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
 			continue // removed concurrently, or not written by Set
 		} else if err != nil {
 			return nil, err
 		}
-		if l, ok := decode(limitsPath+"/"+name, text); ok {
+		if l, ok := throttle.Decode(throttle.Dir+"/"+name, text); ok {
 			all = append(all, l)
 		}
 	}
-	return sorted(all), err
-}
-
-// decode parses the limit stored at path, and rejects one that is malformed or expired. It also
-// rejects unknown fields, because ignoring them could widen the limit's scope, and a limit stored
-// under the wrong name, because Remove could not delete it.
-func decode(path string, text []byte) (l Limit, ok bool) {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	ok = d.Decode(&l) == nil && l.Complete() == nil && path == pathOf(l.Name()) &&
-		(l.Until.IsZero() || time.Now().Before(l.Until))
-	return l, ok
-}
-
-func sorted(all []Limit) []Limit {
-	slices.SortFunc(all, func(a, b Limit) int { return cmp.Compare(a.Name(), b.Name()) })
-	return all[:min(len(all), gate.MostLimits)]
-}
-
-// Follow keeps the limits of g in sync with the cluster until ctx is done. If changed is not nil,
-// it is called after each update. The last known limits remain in force while the cluster has no
-// leader or is unreachable.
-func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) error {
-	var last []Limit
-	err := retry.Do(ctx, retry.Transient, func() error {
-		return watch(ctx, t, func(all []Limit) error {
-			if slices.Equal(all, last) {
-				return nil
-			}
-			last = all
-			if err := g.Set(all); err != nil {
-				return err // unreachable, because decode has validated the limits
-			}
-			if changed != nil {
-				changed(all)
-			}
-			return nil
-		})
-	})
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
-}
-
-// watch calls apply with the cluster's limits, and again after each event, until ctx is done or the
-// watch fails.
-func watch(ctx context.Context, t Tree, apply func([]Limit) error) error {
-	known, complete := make(map[string]Limit), false
-	for e, err := range data.Watch(ctx, t, limitsPath) {
-		if err != nil {
-			return fmt.Errorf("watch the client rate limits: %w", err)
-		}
-		l, ok := decode(e.Path, e.Value)
-		switch {
-		case e.Kind == data.Complete:
-			complete = true
-		case e.Kind == data.Present && ok:
-			known[e.Path] = l
-		default:
-			delete(known, e.Path)
-		}
-		if !complete {
-			continue
-		}
-		if err := apply(sorted(slices.Collect(maps.Values(known)))); err != nil {
-			return err
-		}
-	}
-	return nil
+	return throttle.Sorted(all), err
 }

@@ -1,15 +1,20 @@
 package limits_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
@@ -35,13 +40,9 @@ func TestFollowAndListTrackLimitChanges(t *testing.T) {
 		defer m.Close()
 		c, ctx, g := tree{m}, t.Context(), gate.New()
 		following, stop := context.WithCancel(ctx)
-		done := make(chan error)
-		var changes []string
-		go func() {
-			done <- limits.Follow(following, c, g, func(all []limits.Limit) {
-				changes = append(changes, fmt.Sprint(names(all)))
-			})
-		}()
+		var log bytes.Buffer
+		var work sync.WaitGroup
+		work.Go(func() { throttle.Follow(following, c, g, slog.New(slog.NewTextHandler(&log, nil))) })
 		want := func(expected string) {
 			t.Helper()
 			synctest.Wait()
@@ -102,9 +103,9 @@ func TestFollowAndListTrackLimitChanges(t *testing.T) {
 		}
 		do(limits.Set(ctx, c, limits.Limit{Tag: "7", Rate: 2}))
 		stop()
-		do(<-done)
-		if len(changes) < 4 {
-			t.Errorf("Follow reported %q, want at least 4 changes", changes)
+		work.Wait()
+		if strings.Count(log.String(), "client rate limits changed") < 4 {
+			t.Errorf("Follow logged %q, want at least 4 changes", &log)
 		}
 	})
 }

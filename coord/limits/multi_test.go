@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -44,7 +45,7 @@ func TestLimitMatchesEveryPathOfTransaction(t *testing.T) {
 			if err := g.Set([]limits.Limit{{Path: c.limit, Rate: 1}}); err != nil {
 				t.Fatal(err)
 			}
-			limited := limits.Over(tree, g, netip.MustParseAddr("10.0.0.1"), "")
+			limited := throttle.Over(tree, g, netip.MustParseAddr("10.0.0.1"), "")
 			expect := func(when string, want bool) {
 				_, err := limited.Submit(t.Context(), checksOf(c.paths...)).Wait(t.Context())
 				if _, got := errors.AsType[*tiers.LimitedError](err); got != want {

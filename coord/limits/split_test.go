@@ -11,7 +11,9 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -114,13 +116,13 @@ func TestConcurrentRecursiveDeletesFitWriteQueue(t *testing.T) {
 
 func TestBatchIsRefusedBeforeAndAfterLimitIsExhausted(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		gate := new(limits.Gate)
+		gate := new(gate.Gate)
 		if err := gate.Set([]limits.Limit{{Path: "/a", Op: "read", Rate: 5}}); err != nil {
 			t.Fatal(err)
 		}
 		tree := memtier.New(memtier.Options{})
 		defer tree.Close()
-		limited := limits.Over(tree, gate, netip.MustParseAddr("10.0.0.1"), "")
+		limited := throttle.Over(tree, gate, netip.MustParseAddr("10.0.0.1"), "")
 		q := tiers.Query{Path: "/a", Want: tiers.WantParts, Waits: true, Splittable: true,
 			Parts: []tiers.Part{{Path: "/a", Want: tiers.WantData}}}
 		for i := range 100 {

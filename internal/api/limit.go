@@ -9,21 +9,12 @@ import (
 
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
-// Limit is a parsed rate limit. It converts to gate.Limit, which documents the fields.
-type Limit struct {
-	Client, Session, Identity, Tag, Path, Op string
-
-	Rate                          float64
-	Bytes                         int64
-	Concurrent, Watches, Sessions int
-	Until                         time.Time
-}
-
 // ParseLimit parses a limit from query parameters.
-func ParseLimit(q url.Values, now time.Time) (l Limit, err error) {
-	l = Limit{Client: q.Get("client"), Session: q.Get("session"), Identity: q.Get("identity"),
+func ParseLimit(q url.Values, now time.Time) (l traffic.Limit, err error) {
+	l = traffic.Limit{Client: q.Get("client"), Session: q.Get("session"), Identity: q.Get("identity"),
 		Tag: q.Get("tag"), Path: q.Get("path"), Op: q.Get("op")}
 	bad := func(name, want string) error {
 		return fmt.Errorf("%w: %s=%s: want %s", tiers.ErrBadArguments, name, q.Get(name), want)

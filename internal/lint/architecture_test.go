@@ -96,7 +96,7 @@ var walls = []struct{ packages, except, importers []string }{
 	{
 		packages:  []string{"internal/recipe"},
 		importers: []string{"internal/recipe", "coord"},
-		except:    []string{"internal/recipe/large", "internal/recipe/confighttp"},
+		except:    []string{"internal/recipe/large", "internal/recipe/confighttp", "internal/recipe/throttle"},
 	},
 	{
 		packages:  []string{"internal/traffic/batch"},

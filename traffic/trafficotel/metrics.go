@@ -11,11 +11,11 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/strata-coord/strata/internal/traffic/tally"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // Source provides client statistics. *coord.Node and *agent.Agent implement it.
-type Source interface{ Stats() tally.Stats }
+type Source interface{ Stats() traffic.Stats }
 
 // scope is the OpenTelemetry instrumentation scope.
 const scope = "github.com/strata-coord/strata"
@@ -88,10 +88,10 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 	return r.Unregister, nil
 }
 
-func (x *instruments) observe(o metric.Observer, s *tally.Stats) {
+func (x *instruments) observe(o metric.Observer, s *traffic.Stats) {
 	for _, c := range []struct {
 		kind  string
-		calls *tally.Calls
+		calls *traffic.Calls
 	}{{"read", &s.Reads}, {"write", &s.Writes}} {
 		kind := attribute.String("kind", c.kind)
 		of := metric.WithAttributes(kind)

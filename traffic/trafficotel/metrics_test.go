@@ -9,15 +9,15 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
-	"github.com/strata-coord/strata/internal/traffic/tally"
+	"github.com/strata-coord/strata/traffic"
 )
 
 var encoder = attribute.DefaultEncoder()
 
 // fixedStats is a source that returns constant statistics.
-type fixedStats tally.Stats
+type fixedStats traffic.Stats
 
-func (p *fixedStats) Stats() tally.Stats { return tally.Stats(*p) }
+func (p *fixedStats) Stats() traffic.Stats { return traffic.Stats(*p) }
 
 // read returns the current metric values, by name and attributes.
 func read(t *testing.T, r sdk.Reader) map[string]float64 {
@@ -68,7 +68,7 @@ func TestMetricsExportClientStatsUntilStopped(t *testing.T) {
 	for name, want := range map[string]float64{
 		"requests kind=read": 10, "requests kind=write": 0, "errors kind=read": 1,
 		"time kind=read":                   0.02,
-		"duration kind=read,quantile=0.99": tally.Bound(23).Seconds(), "retries ": 3,
+		"duration kind=read,quantile=0.99": traffic.LatencyBound(23).Seconds(), "retries ": 3,
 		"reconnects ": 2,
 		"staleness ":  2, "sessions ": 1, "locks ": 4, "watches ": 5,
 	} {

@@ -10,8 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/traffic/advice"
-	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -38,10 +36,9 @@ func series(t *testing.T, c prometheus.Collector) map[string]float64 {
 
 func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		all := book.NewRecorder()
-		c := New(all, advice.Beside(all))
+		c := New()
 		for range 99 {
-			all.Record(&traffic.Request{For: 10, At: time.Now(), Path: "/a"})
+			c.Record(&traffic.Request{For: 10, At: time.Now(), Path: "/a"})
 			time.Sleep(time.Second)
 		}
 		rate := series(t, c)["strata_traffic_path_requests_per_second /"]
@@ -53,15 +50,14 @@ func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 
 func TestTrafficIsLabeledWithRoutesInsteadOfPaths(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		all := book.NewRecorder()
 		routes := []string{"/config/a/b/c", "/config/a/b", "/config", "/idle", "/"} // as at an agent
-		c := New(all, advice.Beside(all), WithRoutes(func() []string { return routes }))
+		c := New(WithRoutes(func() []string { return routes }))
 		for path, perSecond := range map[string]int{
 			"": 1000, "/": 1, "/secret": 2, "/configured/secret": 4,
 			"/config": 8, "/config/secret": 16, "/config/a/secret": 32,
 			"/config/a/b": 64, "/config/a/b/secret": 128, "/config/a/b/c/secret": 256,
 		} {
-			all.Record(&traffic.Request{For: 60 * perSecond, At: time.Now(), Op: "getData", Path: path})
+			c.Record(&traffic.Request{For: 60 * perSecond, At: time.Now(), Op: "getData", Path: path})
 			time.Sleep(3 * time.Second) // so that the scrape merges several intervals
 		}
 
@@ -81,11 +77,9 @@ func TestTrafficIsLabeledWithRoutesInsteadOfPaths(t *testing.T) {
 }
 
 func TestCollectorExportsBoundedSeries(t *testing.T) {
-	all := book.NewRecorder()
-	adviser := advice.Beside(all)
-	c := New(all, adviser, WithRoutes(func() []string { return []string{"/", "/config"} }))
+	c := New(WithRoutes(func() []string { return []string{"/", "/config"} }))
 	for range 60 {
-		adviser.Record(&traffic.Request{For: 20, At: time.Now(), Took: 3 * time.Millisecond,
+		c.Record(&traffic.Request{For: 20, At: time.Now(), Took: 3 * time.Millisecond,
 			Op:   "getData",
 			Path: "/config/app", Tag: "shop", In: 10, Out: 20, Whole: true})
 	}
@@ -105,10 +99,11 @@ func TestCollectorExportsBoundedSeries(t *testing.T) {
 	// Any client may send any operation, path and tag.
 	for i := range 1200 {
 		text := fmt.Sprint(i, "\xff", strings.Repeat("x", 1000))
-		adviser.Record(&traffic.Request{For: 1, At: time.Now(),
+		c.Record(&traffic.Request{For: 1, At: time.Now(),
 			Took: time.Duration(i) * time.Millisecond,
 			Op:   fmt.Sprint("opcode", i), Path: "/" + text, Tag: text, Error: "NoNode"})
 	}
+	const maxSeries = 10
 	if n := len(series(t, c)); n < 4*65 || n > 4*65+2*maxSeries+1 {
 		t.Errorf("series = %d, want %d to %d", n, 4*65, 4*65+2*maxSeries+1)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/internal/traffic/batch"
+	"github.com/strata-coord/strata/internal/traffic/pace"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -31,7 +32,7 @@ var _ traffic.Sink = (*Recorder)(nil)
 // It uses a few megabytes at most, and samples requests to keep its CPU cost roughly constant. Its
 // methods may be called concurrently.
 type Recorder struct {
-	pace        traffic.Pace  // samples the requests that are aggregated
+	pace        pace.Sampler  // samples the requests that are aggregated
 	turn        atomic.Uint32 // selects the connections that are recorded in full
 	fullRecords atomic.Int64  // requests recorded in full during this turn
 	followers   atomic.Int32

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/traffic"
 )
 
 const (
@@ -115,7 +116,7 @@ func (m *meter) refuse(client *Client, now time.Time, missing time.Duration) *Re
 }
 
 // newRetryLimiter returns the token bucket that staggers the retries of rejected requests.
-func newRetryLimiter(l *Limit) *rate.Limiter {
+func newRetryLimiter(l *traffic.Limit) *rate.Limiter {
 	if l.Rate > 0 {
 		return rate.NewLimiter(rate.Limit(min(l.Rate, maxRetryRate)), 1)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // Callers that wait outside the gate share the limit, and the retry delays keep their rejected
@@ -14,15 +15,15 @@ import (
 func TestAdmitEnforcesSharedLimitWithFewRetries(t *testing.T) {
 	for _, x := range []struct {
 		name    string
-		limit   Limit
+		limit   traffic.Limit
 		lo, hi  int64 // admitted in ten seconds
 		refused int64 // at most
 	}{
-		{"rate", Limit{Rate: 100}, 950, 1015, 1500},
-		{"slow", Limit{Rate: 0.01}, 1, 1, 150}, // fifty callers retry every five seconds
-		{"bytes", Limit{Bytes: 100_000}, 950, 1030, 11_000},
-		{"concurrent", Limit{Concurrent: 2}, 5000, 20_010, 11_000},
-		{"two bounds", Limit{Rate: 100, Concurrent: 1}, 900, 1015, 1500},
+		{"rate", traffic.Limit{Rate: 100}, 950, 1015, 1500},
+		{"slow", traffic.Limit{Rate: 0.01}, 1, 1, 150}, // fifty callers retry every five seconds
+		{"bytes", traffic.Limit{Bytes: 100_000}, 950, 1030, 11_000},
+		{"concurrent", traffic.Limit{Concurrent: 2}, 5000, 20_010, 11_000},
+		{"two bounds", traffic.Limit{Rate: 100, Concurrent: 1}, 900, 1015, 1500},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {

@@ -3,7 +3,7 @@
 // and applies them to the [Gate] of each member and agent.
 //
 //	g := gate.New()
-//	err := g.Set([]gate.Limit{{Client: "10.0.0.7", Rate: 100}})
+//	err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Rate: 100}})
 //	...
 //	pass := gate.NewPass(client)
 //	if t := pass.Ask(g, &request, time.Now(), maxDelay); t != nil {

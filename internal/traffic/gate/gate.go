@@ -54,7 +54,7 @@ func (g *Gate) Any() bool { return g != nil && g.rules.Load() != nil }
 
 // Set replaces all limits. Unchanged limits keep their state and statistics. If any limit is
 // invalid, Set returns an error for the first one and changes nothing.
-func (g *Gate) Set(all []Limit) error {
+func (g *Gate) Set(all []traffic.Limit) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(all) > MostLimits {
@@ -65,7 +65,7 @@ func (g *Gate) Set(all []Limit) error {
 		old = *p
 	}
 	for _, l := range all {
-		if err := l.Complete(); err != nil {
+		if err := Complete(&l); err != nil {
 			return fmt.Errorf("limit for %s: %w", l.Name(), err)
 		}
 		if i := slices.IndexFunc(old, func(m *meter) bool { return same(&m.limit, &l) }); i >= 0 {
@@ -87,7 +87,7 @@ func (g *Gate) Set(all []Limit) error {
 	return nil
 }
 
-func same(a, b *Limit) bool {
+func same(a, b *traffic.Limit) bool {
 	x, y := *a, *b
 	x.Until, y.Until = time.Time{}, time.Time{}
 	return x == y && a.Until.Equal(b.Until)
@@ -95,7 +95,7 @@ func same(a, b *Limit) bool {
 
 // Count is a limit together with its throttling statistics in this process.
 type Count struct {
-	Limit
+	traffic.Limit
 	// Held is the number of requests that the limit has throttled since this process loaded it, and
 	// HeldFor is their total delay.
 	Held    int64

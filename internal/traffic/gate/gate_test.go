@@ -24,7 +24,7 @@ var (
 	get = Request{Op: jute.OpGetData, Path: "/config/app", Bytes: 40}
 )
 
-func gateOf(t *testing.T, all ...Limit) *Gate {
+func gateOf(t *testing.T, all ...traffic.Limit) *Gate {
 	t.Helper()
 	g := New()
 	if err := g.Set(all); err != nil {
@@ -54,19 +54,19 @@ func TestLimitsBoundThroughput(t *testing.T) {
 	const maxWait = time.Second
 	for _, x := range []struct {
 		name         string
-		limit        Limit
+		limit        traffic.Limit
 		clients      int
 		responseSize int
 		lo, hi       int // requests completed in ten seconds
 	}{
-		{"rate", Limit{Rate: 100}, 1, 0, 990, 1015},
-		{"shared", Limit{Rate: 100}, 20, 0, 990, 1040},
-		{"bytes", Limit{Bytes: 100_000}, 1, 9_960, 90, 112},
-		{"large responses", Limit{Bytes: 1000}, 1, 100_000, 9, 11}, // bounded by maxWait
-		{"concurrent", Limit{Concurrent: 2}, 5, 0, 19_900, 20_010},
-		{"maximum wait", Limit{Rate: 0.01}, 1, 0, 10, 11},
-		{"maximum wait of many clients", Limit{Rate: 0.01}, 10, 0, 100, 111},
-		{"two bounds", Limit{Rate: 500, Concurrent: 1}, 3, 0, 4900, 5060},
+		{"rate", traffic.Limit{Rate: 100}, 1, 0, 990, 1015},
+		{"shared", traffic.Limit{Rate: 100}, 20, 0, 990, 1040},
+		{"bytes", traffic.Limit{Bytes: 100_000}, 1, 9_960, 90, 112},
+		{"large responses", traffic.Limit{Bytes: 1000}, 1, 100_000, 9, 11}, // bounded by maxWait
+		{"concurrent", traffic.Limit{Concurrent: 2}, 5, 0, 19_900, 20_010},
+		{"maximum wait", traffic.Limit{Rate: 0.01}, 1, 0, 10, 11},
+		{"maximum wait of many clients", traffic.Limit{Rate: 0.01}, 10, 0, 100, 111},
+		{"two bounds", traffic.Limit{Rate: 500, Concurrent: 1}, 3, 0, 4900, 5060},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestLastRateLimitTokenAdmitsOnlyOneConcurrentRequest(t *testing.T) {
 		}},
 	} {
 		for range 500 {
-			g := gateOf(t, Limit{Tag: "report", Rate: 0.01})
+			g := gateOf(t, traffic.Limit{Tag: "report", Rate: 0.01})
 			var admitted atomic.Int64
 			var work sync.WaitGroup
 			start := make(chan struct{})
@@ -142,7 +142,7 @@ func TestLastRateLimitTokenAdmitsOnlyOneConcurrentRequest(t *testing.T) {
 
 func TestCanceledWaiterReleasesItsSlot(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		g := gateOf(t, Limit{Tag: "report", Concurrent: 1})
+		g := gateOf(t, traffic.Limit{Tag: "report", Concurrent: 1})
 		ticket := func() *Ticket { return NewPass(noisy).Ask(g, &get, time.Now(), time.Hour) }
 		first, second, third := ticket(), ticket(), ticket()
 		if !first.Try(time.Now()) || second.Try(time.Now()) {
@@ -171,28 +171,28 @@ func TestCanceledWaiterReleasesItsSlot(t *testing.T) {
 func TestLimitSelectorsMatchRequests(t *testing.T) {
 	create := Request{Op: jute.OpCreate, Path: "/config"}
 	for _, x := range []struct {
-		limit                     Limit
+		limit                     traffic.Limit
 		matchesGet, matchesCreate bool
 	}{
-		{Limit{Client: "10.0.0.7"}, true, true},
-		{Limit{Client: "::ffff:10.0.0.7"}, true, true},
-		{Limit{Client: "10.0.0.99/24"}, true, true},
-		{Limit{Client: "10.0.0.8"}, false, false},
-		{Limit{Session: "0x1000010000001"}, true, true},
-		{Limit{Session: "1000010000002"}, false, false},
-		{Limit{Identity: "x509:CN=web"}, true, true},
-		{Limit{Identity: "digest:bob"}, false, false},
-		{Limit{Tag: "report"}, true, true},
-		{Limit{Tag: "rep"}, false, false},
-		{Limit{Path: "/"}, true, true},
-		{Limit{Path: "/config"}, true, true},
-		{Limit{Path: "/config/app"}, true, false},
-		{Limit{Path: "/conf"}, false, false},
-		{Limit{Op: "getdata"}, true, false},
-		{Limit{Op: "write"}, false, true},
-		{Limit{Op: "read", Tag: "report", Path: "/config"}, true, false},
-		{Limit{Op: "read", Tag: "other"}, false, false},
-		{Limit{Path: "/", Until: time.Unix(1, 0)}, false, false},
+		{traffic.Limit{Client: "10.0.0.7"}, true, true},
+		{traffic.Limit{Client: "::ffff:10.0.0.7"}, true, true},
+		{traffic.Limit{Client: "10.0.0.99/24"}, true, true},
+		{traffic.Limit{Client: "10.0.0.8"}, false, false},
+		{traffic.Limit{Session: "0x1000010000001"}, true, true},
+		{traffic.Limit{Session: "1000010000002"}, false, false},
+		{traffic.Limit{Identity: "x509:CN=web"}, true, true},
+		{traffic.Limit{Identity: "digest:bob"}, false, false},
+		{traffic.Limit{Tag: "report"}, true, true},
+		{traffic.Limit{Tag: "rep"}, false, false},
+		{traffic.Limit{Path: "/"}, true, true},
+		{traffic.Limit{Path: "/config"}, true, true},
+		{traffic.Limit{Path: "/config/app"}, true, false},
+		{traffic.Limit{Path: "/conf"}, false, false},
+		{traffic.Limit{Op: "getdata"}, true, false},
+		{traffic.Limit{Op: "write"}, false, true},
+		{traffic.Limit{Op: "read", Tag: "report", Path: "/config"}, true, false},
+		{traffic.Limit{Op: "read", Tag: "other"}, false, false},
+		{traffic.Limit{Path: "/", Until: time.Unix(1, 0)}, false, false},
 	} {
 		x.limit.Concurrent = 1
 		g := gateOf(t, x.limit)
@@ -208,7 +208,7 @@ func TestLimitSelectorsMatchRequests(t *testing.T) {
 
 func TestInvalidLimitsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", maxSelectorLength+1)
-	for want, l := range map[string]Limit{
+	for want, l := range map[string]traffic.Limit{
 		"no selector":              {Rate: 1},
 		"no maximum":               {Client: "10.0.0.7"},
 		"want an address":          {Client: "example.org", Rate: 1},
@@ -226,22 +226,22 @@ func TestInvalidLimitsAreRejected(t *testing.T) {
 		"until the session exists": {Tag: "x", Sessions: 1},
 	} {
 		g := New()
-		if err := g.Set([]Limit{l}); err == nil || !strings.Contains(err.Error(), want) || g.Any() {
+		if err := g.Set([]traffic.Limit{l}); err == nil || !strings.Contains(err.Error(), want) || g.Any() {
 			t.Errorf("Set(%+v) = %v, want an error containing %q and no limits", l, err, want)
 		}
 	}
-	if err := New().Set(make([]Limit, MostLimits+1)); err == nil {
+	if err := New().Set(make([]traffic.Limit, MostLimits+1)); err == nil {
 		t.Error("Set with too many limits succeeded, want an error")
 	}
 }
 
 func TestUpdatingLimitsKeepsCountersOfUnchangedLimit(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		one, two := Limit{Tag: "report", Rate: 1}, Limit{Path: "/locks", Rate: 1}
+		one, two := traffic.Limit{Tag: "report", Rate: 1}, traffic.Limit{Path: "/locks", Rate: 1}
 		g := gateOf(t, one)
 		sendFor(g, noisy, get, 0, time.Second, 3*time.Second)
 		held := g.Counts(time.Now())[0].Held
-		if err := g.Set([]Limit{two, one}); err != nil || held == 0 {
+		if err := g.Set([]traffic.Limit{two, one}); err != nil || held == 0 {
 			t.Fatalf("Set() = %v with %d held requests, want nil and some held", err, held)
 		}
 		if c := g.Counts(time.Now()); len(c) != 2 || c[0].Held != 0 || c[1].Held != held {
@@ -259,11 +259,11 @@ func TestUpdatingLimitsKeepsCountersOfUnchangedLimit(t *testing.T) {
 func TestDryRunOfLimitPredictsThrottledRequests(t *testing.T) {
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	for _, x := range []struct {
-		limit Limit
+		limit traffic.Limit
 		held  int64 // of 1000 requests in ten seconds, each of which takes 30 ms and has 1000 bytes
 	}{
-		{Limit{Rate: 50}, 495}, {Limit{Rate: 200}, 0}, {Limit{Concurrent: 1}, 666},
-		{Limit{Concurrent: 3}, 0}, {Limit{Bytes: 20_000}, 797},
+		{traffic.Limit{Rate: 50}, 495}, {traffic.Limit{Rate: 200}, 0}, {traffic.Limit{Concurrent: 1}, 666},
+		{traffic.Limit{Concurrent: 3}, 0}, {traffic.Limit{Bytes: 20_000}, 797},
 	} {
 		x.limit.Path = "/config"
 		trial, err := New().Trial(x.limit)
@@ -290,11 +290,11 @@ func TestDryRunOfLimitPredictsThrottledRequests(t *testing.T) {
 	}
 }
 
-func boundsOf(l *Limit) any { return [3]any{l.Rate, l.Bytes, l.Concurrent} }
+func boundsOf(l *traffic.Limit) any { return [3]any{l.Rate, l.Bytes, l.Concurrent} }
 
 func BenchmarkAsk(b *testing.B) {
 	g := New()
-	if err := g.Set([]Limit{{Client: "10.0.0.7", Rate: 1e9}}); err != nil {
+	if err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Rate: 1e9}}); err != nil {
 		b.Fatal(err)
 	}
 	for name, client := range map[string]Client{"limited": noisy, "others": quiet} {
@@ -311,7 +311,7 @@ func BenchmarkAsk(b *testing.B) {
 
 // A limit on an agent's address applies to the agent's clients for as long as it has that address.
 func TestAgentAddressLimitAppliesToItsClients(t *testing.T) {
-	g, at := gateOf(t, Limit{Client: "10.0.0.7", Rate: 100}), netip.Addr{}
+	g, at := gateOf(t, traffic.Limit{Client: "10.0.0.7", Rate: 100}), netip.Addr{}
 	g.Behind(func() netip.Addr { return at })
 	p := NewPass(quiet)
 	for _, host := range []string{"10.0.0.7", "10.0.0.8", "10.0.0.7"} {
@@ -334,7 +334,7 @@ func TestNilGateHasNoLimits(t *testing.T) {
 }
 
 func TestCountsToleratesConcurrentRemovalOfLastLimit(t *testing.T) {
-	g := gateOf(t, Limit{Tag: "report", Rate: 1, Until: time.Unix(1, 0)})
+	g := gateOf(t, traffic.Limit{Tag: "report", Rate: 1, Until: time.Unix(1, 0)})
 	rules, now := g.rules.Load(), time.Now()
 	var done atomic.Bool
 	var work sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/traffic"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 
 // meter holds the runtime state that enforces one Limit. Its methods may be called concurrently.
 type meter struct {
-	limit    Limit // the fields from limit through returns are immutable
+	limit    traffic.Limit // the fields from limit through returns are immutable
 	name     string
 	op       jute.Opcode         // limit.Op as an opcode, if it names a single operation
 	clients  func(*Client) bool  // reports whether a client matches the selectors
@@ -42,7 +43,7 @@ type meter struct {
 	latest  atomic.Pointer[string]
 }
 
-func (g *Gate) newMeter(l *Limit) *meter {
+func (g *Gate) newMeter(l *traffic.Limit) *meter {
 	m := &meter{limit: *l, name: l.Name(), returns: newRetryLimiter(l)}
 	if l.Rate > 0 {
 		m.rate = rate.NewLimiter(rate.Limit(l.Rate), max(1, int(l.Rate*burst)))
@@ -99,7 +100,7 @@ func (m *meter) appendSlots(to []slot, r *Request) []slot {
 	return to
 }
 
-func clientsOf(l *Limit, at func() netip.Addr) func(*Client) bool {
+func clientsOf(l *traffic.Limit, at func() netip.Addr) func(*Client) bool {
 	from, _ := parseNetwork(l.Client) // already validated by Complete
 	return func(c *Client) bool {
 		return (l.Client == "" || from.Contains(c.Address) || from.Contains(at())) &&

@@ -15,7 +15,7 @@ import (
 // wait.
 func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		g := gateOf(t, Limit{Tag: "report", Watches: 3})
+		g := gateOf(t, traffic.Limit{Tag: "report", Watches: 3})
 		var watchCount atomic.Int32 // also changed by timers
 		watchCount.Store(1)
 		stop := g.Count(func(matches func(*Client) bool) (sessions, watches int) {
@@ -65,7 +65,7 @@ func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 				rejection)
 		}
 
-		trial, err := g.Trial(Limit{Tag: "report", Watches: 5})
+		trial, err := g.Trial(traffic.Limit{Tag: "report", Watches: 5})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,7 +81,7 @@ func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 		}
 		x, start := request(&watchRequest), time.Now()
 		time.AfterFunc(time.Second/2, func() {
-			if err := g.Set([]Limit{{Tag: "report", Watches: 4}}); err != nil {
+			if err := g.Set([]traffic.Limit{{Tag: "report", Watches: 4}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -101,7 +101,7 @@ func TestDryRunOfSessionQuotaPredictsDelayedConnects(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) { // on fake time, counting takes no time
 		g, open := New(), 0
 		defer g.Count(func(func(*Client) bool) (sessions, watches int) { return open, 0 })()
-		trial, err := g.Trial(Limit{Client: "10.0.0.7", Sessions: 3})
+		trial, err := g.Trial(traffic.Limit{Client: "10.0.0.7", Sessions: 3})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func TestDryRunOfSessionQuotaPredictsDelayedConnects(t *testing.T) {
 			t.Errorf("Victims() = %+v, want one client with 2 of 5 connects throttled", v)
 		}
 		connect := Request{Op: jute.OpCreateSession}
-		if NewPass(noisy).Ask(gateOf(t, Limit{Client: "10.0.0.7", Rate: 1}), &connect, time.Now(),
+		if NewPass(noisy).Ask(gateOf(t, traffic.Limit{Client: "10.0.0.7", Rate: 1}), &connect, time.Now(),
 			0) != nil {
 			t.Error("a request rate limit delayed a connect")
 		}

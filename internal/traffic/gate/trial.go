@@ -41,8 +41,8 @@ type Victim struct {
 
 // Trial starts a dry run of the rate limit l, which need not be in force. It returns an error if l
 // is invalid.
-func (g *Gate) Trial(l Limit) (*Trial, error) {
-	if err := l.Complete(); err != nil {
+func (g *Gate) Trial(l traffic.Limit) (*Trial, error) {
+	if err := Complete(&l); err != nil {
 		return nil, err
 	}
 	return &Trial{meter: g.newMeter(&l), all: make(map[Asker]*Victim)}, nil

@@ -1,5 +1,5 @@
 // Package tally instruments a tiers.Tier. It reports the requests of Go clients to a traffic.Sink
-// and keeps client-side statistics. It is a low-level package: applications obtain [Stats] from the
+// and keeps client-side statistics. Applications obtain those from the
 // Stats method of a coord.Node or agent.Agent.
 //
 //	m := tally.New(tally.Config{Tag: "shop-frontend", Sink: recorder})
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/traffic/pace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -47,7 +48,7 @@ type Meter struct {
 	cfg    Config
 	caller []tiers.Identity // the identity list that contains only Config.Tag
 	number uint32           // the connection identifier for traffic.Sink.Sample
-	pace   traffic.Pace     // samples the requests that are added to sums
+	pace   pace.Sampler     // samples the requests that are added to sums
 	sums   *sums            // nil unless Config.Sums is set
 }
 

@@ -89,13 +89,13 @@ func TestWrapperRecordsAndTagsApplicationRequests(t *testing.T) {
 }
 
 func TestLatenciesAtHistogramBoundsFallIntoCorrectBuckets(t *testing.T) {
-	for i := range Buckets - 1 {
-		if b := Bound(i); bucketOf(b-1) != i || bucketOf(b) != i+1 {
+	for i := range traffic.LatencyBuckets - 1 {
+		if b := traffic.LatencyBound(i); bucketOf(b-1) != i || bucketOf(b) != i+1 {
 			t.Errorf("buckets below and at %v = %d and %d, want %d and the next", b, bucketOf(b-1),
 				bucketOf(b), i)
 		}
 	}
-	if bucketOf(-1) != 0 || bucketOf(time.Hour) != Buckets-1 {
+	if bucketOf(-1) != 0 || bucketOf(time.Hour) != traffic.LatencyBuckets-1 {
 		t.Errorf("bucketOf(-1) = %d, bucketOf(1h) = %d; want the first and last bucket",
 			bucketOf(-1), bucketOf(time.Hour))
 	}

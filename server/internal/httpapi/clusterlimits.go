@@ -103,7 +103,7 @@ type trialReply struct {
 // clusterTrialRecord is the response of GET /v1/limits/cluster/trial. Each member evaluates the
 // limit separately, as it would enforce it.
 type clusterTrialRecord struct {
-	Limit   gate.Limit     `json:"limit"`
+	Limit   traffic.Limit  `json:"limit"`
 	Seconds float64        `json:"seconds"`
 	Clients []memberVictim `json:"clients"` // most throttled first
 	Dropped int64          `json:"dropped,omitempty"`

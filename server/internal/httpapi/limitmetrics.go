@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/internal/routelabel"
-	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 var (
@@ -44,7 +44,7 @@ func (c *Limits) Collect(ch chan<- prometheus.Metric) {
 
 // limitLabel returns the name of l without the parts that ACLs may hide, such as
 // "session=... path=/config/...".
-func limitLabel(l gate.Limit, routes []string) string {
+func limitLabel(l traffic.Limit, routes []string) string {
 	if l.Session != "" {
 		l.Session = "..."
 	}

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -16,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -64,19 +64,7 @@ func (c *Limits) Start(t limits.Tree) {
 	}
 	var ctx context.Context
 	ctx, c.stop = context.WithCancel(context.Background())
-	c.work.Go(func() {
-		err := limits.Follow(ctx, t, c.Gate, func(all []limits.Limit) {
-			names := make([]string, len(all))
-			for i := range all {
-				names[i] = all[i].Name()
-			}
-			c.log.Info("client rate limits changed", "limits", names)
-		})
-		if err != nil && !errors.Is(err, tiers.ErrClosed) {
-			c.log.Warn("stopped receiving rate limit updates: restart this process", "err",
-				err)
-		}
-	})
+	c.work.Go(func() { throttle.Follow(ctx, t, c.Gate, c.log) })
 }
 
 func (c *Limits) Stop() {
@@ -88,7 +76,7 @@ func (c *Limits) Stop() {
 
 // limitRecord is an element of the response of GET /v1/limits.
 type limitRecord struct {
-	gate.Limit
+	traffic.Limit
 	api.LimitUsage
 }
 
@@ -138,16 +126,16 @@ func (c *Limits) list() []limitRecord {
 var errNoCluster = fmt.Errorf("%w: not connected to the cluster yet: see /readyz for the cause",
 	tiers.ErrUnavailable)
 
-func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
+func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	query := r.URL.Query()
-	if l, err = parseLimit(query); err != nil {
+	if l, err = api.ParseLimit(query, time.Now()); err != nil {
 		return l, err
 	}
 	if err := api.CheckLimitSelectors(query); err != nil {
 		return l, err
 	}
 	if r.Method == http.MethodPut {
-		if err := l.Complete(); err != nil {
+		if err := gate.Complete(&l); err != nil {
 			return l, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 		}
 	}
@@ -163,14 +151,9 @@ func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
 	return l, limits.Set(ctx, *t, l)
 }
 
-func parseLimit(q url.Values) (gate.Limit, error) {
-	l, err := api.ParseLimit(q, time.Now())
-	return gate.Limit(l), err
-}
-
 // trialRecord is the result of a dry run of a rate limit: the clients that it would have throttled.
 type trialRecord struct {
-	Limit   gate.Limit    `json:"limit"`
+	Limit   traffic.Limit `json:"limit"`
 	Seconds float64       `json:"seconds"`
 	Clients []gate.Victim `json:"clients"`
 	// Dropped counts the requests that arrived too fast to be evaluated.
@@ -179,7 +162,7 @@ type trialRecord struct {
 
 // trialArgs describes a dry run of a rate limit.
 type trialArgs struct {
-	Limit  gate.Limit    `json:"limit"`
+	Limit  traffic.Limit `json:"limit"`
 	During time.Duration `json:"during"`
 }
 
@@ -192,12 +175,12 @@ func parseTrial(q url.Values) (args trialArgs, err error) {
 				tiers.ErrBadArguments, text, maxTrialDuration)
 		}
 	}
-	if args.Limit, err = parseLimit(q); err != nil {
+	if args.Limit, err = api.ParseLimit(q, time.Now()); err != nil {
 		return args, err
 	}
 	args.Limit.Until = time.Time{}
 	normalized := args.Limit // the response has the limit as it was written
-	if err := normalized.Complete(); err != nil {
+	if err := gate.Complete(&normalized); err != nil {
 		return args, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
 	return args, nil

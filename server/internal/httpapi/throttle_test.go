@@ -15,7 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // TestThrottleDelaysAndRejectsOnlyMatchingRequests also checks that renewals are exempt.
@@ -23,7 +23,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var c Limits
 		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
-		set := func(all ...gate.Limit) {
+		set := func(all ...traffic.Limit) {
 			t.Helper()
 			if err := c.Gate.Set(all); err != nil {
 				t.Fatal(err)
@@ -57,7 +57,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 			return served, rejected
 		}
 
-		set(gate.Limit{Tag: "noisy", Path: "/config", Rate: 5})
+		set(traffic.Limit{Tag: "noisy", Path: "/config", Rate: 5})
 		const value = "/v1/config/value?path=/config/app"
 		if n, rejected := sendFor10s("GET", value, "noisy"); n < 48 || n > 52 || rejected > 0 {
 			t.Errorf("at 5 requests/s: %d served, %d rejected, want about 50 and 0", n, rejected)
@@ -69,7 +69,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 			t.Errorf("another path: %d served, want 1000", n)
 		}
 
-		set(gate.Limit{Client: "10.0.0.7", Rate: 0.01})
+		set(traffic.Limit{Client: "10.0.0.7", Rate: 0.01})
 		for _, target := range []string{value, "/v1/services/api", "/v1/http_sd",
 			"/v1/tree/find?below=/"} {
 			if n, rejected := sendFor10s("GET", target, ""); n > 1 || rejected < 9 || rejected > 10 {
@@ -83,7 +83,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 		if n, rejected := sendFor10s("PUT", "/v1/services/api/1", ""); n != 1000 || rejected > 0 {
 			t.Errorf("renewals: %d served, %d rejected, want 1000 and 0", n, rejected)
 		}
-		set(gate.Limit{Path: "/services/api", Rate: 0.01})
+		set(traffic.Limit{Path: "/services/api", Rate: 0.01})
 		if n, _ := sendFor10s("GET", "/v1/services/api", ""); n != 1 {
 			t.Errorf("limit on the service's path: %d served, want 1", n)
 		}
@@ -133,7 +133,7 @@ func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
 		}
 		for _, x := range []struct{ identity, held string }{{"user:ann", "ann"},
 			{"user:bob", "bob"}, {"x509:CN=bob,O=Example", "bob"}} {
-			if err := c.Gate.Set([]gate.Limit{{Identity: x.identity, Rate: 5}}); err != nil {
+			if err := c.Gate.Set([]traffic.Limit{{Identity: x.identity, Rate: 5}}); err != nil {
 				t.Fatal(err)
 			}
 			for _, user := range []string{"ann", "bob"} {

@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // limitFields names the criteria that select the requests to which a rate limit applies. Each is
@@ -129,14 +130,13 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 	if err := api.CheckLimitSelectors(q); err != nil {
 		return err
 	}
-	parsed, err := api.ParseLimit(q, time.Now())
-	l := gate.Limit(parsed)
+	l, err := api.ParseLimit(q, time.Now())
 	if err == nil {
-		err = l.Complete()
+		err = gate.Complete(&l)
 	}
 	if err != nil {
 		err = fmt.Errorf("%w: see %q", err, cmd.CommandPath()+" --help")
-		if l.Empty() {
+		if l.Name() == "" {
 			err = fmt.Errorf("%w, or run %q to show the existing limits", err,
 				cmd.CommandPath()+" list")
 		}
@@ -198,7 +198,7 @@ func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 }
 
 // maximumsText formats what a rate limit allows, such as "100 requests/s, 50 sessions".
-func maximumsText(l *gate.Limit) string {
+func maximumsText(l *traffic.Limit) string {
 	var all []string
 	if l.Rate > 0 {
 		all = append(all, strconv.FormatFloat(l.Rate, 'f', -1, 64)+" requests/s")
@@ -214,7 +214,7 @@ func maximumsText(l *gate.Limit) string {
 }
 
 // formatCounts formats the numbers of watches and sessions, omitting those that l does not limit.
-func formatCounts(l *gate.Limit, watches, sessions int) (all []string) {
+func formatCounts(l *traffic.Limit, watches, sessions int) (all []string) {
 	count := func(n int, one, many string) {
 		if n != 1 {
 			one = many
@@ -243,7 +243,7 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 			if err := cli.CheckOutput(c.output); err != nil {
 				return err
 			}
-			var l gate.Limit
+			var l traffic.Limit
 			q := c.query()
 			if err := api.CheckLimitSelectors(q); err != nil {
 				return err

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 func newLimitList(admin *cli.AdminClient) *cobra.Command {
@@ -90,7 +90,7 @@ func printLimits(w io.Writer, all *limitList) error {
 }
 
 // usageText formats how many watches and sessions currently count against a limit.
-func usageText(l *gate.Limit, usage *api.ClusterLimitUsage) string {
+func usageText(l *traffic.Limit, usage *api.ClusterLimitUsage) string {
 	counts := strings.Join(formatCounts(l, usage.HasWatches, usage.HasSessions), ", ")
 	switch {
 	case counts == "":

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // A trial reports which clients a rate limit would throttle. Its table has one row per client, and
 // ends with the number of clients that did not fit.
 func TestPrintTrialGroupsSessionsAndCountsOmittedClients(t *testing.T) {
-	a := trialRecord{Limit: gate.Limit{Rate: 10}, Seconds: 10}
+	a := trialRecord{Limit: traffic.Limit{Rate: 10}, Seconds: 10}
 	for i := range 600 {
 		a.Clients = append(a.Clients, memberVictim{Victim: gate.Victim{Requests: 2, Held: 1, Asker: gate.Asker{
 			Client: "10.0.0.7", Tag: "health-probe\x1b", Session: fmt.Sprintf("0x%x", i+1)}}})

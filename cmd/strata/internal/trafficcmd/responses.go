@@ -8,11 +8,12 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // limitRecord is an element of the response of GET /v1/limits, or of a limitList.
 type limitRecord struct {
-	gate.Limit
+	traffic.Limit
 	api.LimitUsage               // at the server that responded
 	Cluster        *clusterUsage `json:"cluster,omitempty"` // nil in GET /v1/limits
 }
@@ -33,7 +34,7 @@ type limitList struct {
 // trialRecord is the response of GET /v1/limits/trial and /v1/limits/cluster/trial: the clients
 // that a limit would throttle.
 type trialRecord struct {
-	Limit   gate.Limit     `json:"limit"`
+	Limit   traffic.Limit  `json:"limit"`
 	Seconds float64        `json:"seconds"`
 	Clients []memberVictim `json:"clients"`
 	Dropped int64          `json:"dropped,omitempty"` // requests that arrived too fast to be evaluated

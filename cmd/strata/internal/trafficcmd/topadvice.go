@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
-	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 )
 
 const (
@@ -59,7 +59,7 @@ func (s *limitSuggester) forSession(row *book.Row) string {
 	if row == nil || row.Held > 0 {
 		return ""
 	}
-	return s.suggest(&gate.Limit{Session: row.Name, Rate: suggestedRate},
+	return s.suggest(&traffic.Limit{Session: row.Name, Rate: suggestedRate},
 		&advice.Who{Client: row.Client, Tag: row.Tag, Session: row.Name}, "")
 }
 
@@ -81,7 +81,7 @@ func (s *limitSuggester) forFinding(f *advice.Finding) (text string) {
 }
 
 // suggest formats the command that sets l, for the requests that a client makes for path.
-func (s *limitSuggester) suggest(l *gate.Limit, who *advice.Who, path string) string {
+func (s *limitSuggester) suggest(l *traffic.Limit, who *advice.Who, path string) string {
 	if slices.Contains(s.suggested, l.Name()) {
 		return ""
 	}
@@ -108,7 +108,7 @@ func (s *limitSuggester) suggest(l *gate.Limit, who *advice.Who, path string) st
 
 // selects reports whether the rate limit l is known to match all requests that the given client
 // makes for path.
-func selects(l *gate.Limit, who *advice.Who, path string) bool {
+func selects(l *traffic.Limit, who *advice.Who, path string) bool {
 	client := l.Client == "" || l.Client == who.Client
 	if network, err := netip.ParsePrefix(l.Client); err == nil {
 		addr, err := netip.ParseAddr(who.Client)
@@ -120,13 +120,13 @@ func selects(l *gate.Limit, who *advice.Who, path string) bool {
 }
 
 // atLeastAsStrict reports whether l allows no more than the suggested limit would.
-func atLeastAsStrict(l, suggested *gate.Limit) bool {
+func atLeastAsStrict(l, suggested *traffic.Limit) bool {
 	return l.Rate > 0 && l.Rate <= suggested.Rate || l.Bytes > 0 && l.Bytes <= suggested.Bytes
 }
 
 // limitFor returns a rate limit for a client that shows an inefficient access pattern. ok is false
 // if none would help.
-func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
+func limitFor(f *advice.Finding, who *advice.Who) (l traffic.Limit, ok bool) {
 	switch {
 	case f.Habit == advice.Refused: // the remedy is another route
 		return l, false
@@ -150,7 +150,7 @@ func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 }
 
 // commandLine returns the command that sets l, with the admin flags of the report's command.
-func (s *limitSuggester) commandLine(l *gate.Limit) string {
+func (s *limitSuggester) commandLine(l *traffic.Limit) string {
 	words := []string{"strata", "limit"}
 	for _, x := range [][2]string{
 		{"tag", l.Tag}, {"session", l.Session}, {"client", l.Client}, {"path", l.Path},

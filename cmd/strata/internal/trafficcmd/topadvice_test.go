@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/traffic/advice"
-	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/traffic"
 )
 
 func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
@@ -50,7 +50,7 @@ func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 		}
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
-		active := []limitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		active := []limitRecord{{Limit: traffic.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
 		if got := suggest(&f, active...); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
 			t.Errorf("suggestion for %+v under a limit = %q, want the active limit", x.who, got)
@@ -61,7 +61,7 @@ func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 func TestTopSuggestsNoRateLimitIfExistingOneCoversClient(t *testing.T) {
 	f := advice.Finding{Habit: advice.Polling, Path: "/app/x",
 		Who: []advice.Who{{Client: "10.0.0.7"}}}
-	for l, active := range map[gate.Limit]bool{
+	for l, active := range map[traffic.Limit]bool{
 		{Client: "10.0.0.7", Path: "/app", Rate: 10}: true,
 		{Client: "10.0.0.0/24", Rate: 5}:             true,
 		{Client: "10.0.0.7", Rate: 1000}:             false,

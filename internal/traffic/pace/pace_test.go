@@ -1,4 +1,4 @@
-package traffic
+package pace
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 
 func TestSamplerReturnsToFullRateAfterBurst(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		var p Pace
+		var p Sampler
 		for range 2 {
 			for range 50_000 {
 				if p.Next() > 0 {

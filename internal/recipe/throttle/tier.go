@@ -1,4 +1,4 @@
-package limits
+package throttle
 
 import (
 	"context"
@@ -12,22 +12,15 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Gate enforces rate limits within one process. [Follow] keeps it in sync with the cluster.
-type Gate = gate.Gate
-
 // Over wraps t so that the rate limits of g apply to the requests of the Go client at the given
 // address. See tiers.Txn.Waits for how throttled requests are handled. Strata's internal znodes are
 // exempt, so a limit can always be removed.
 //
 // The identities are those that the client authenticated with when it connected. The argument mute
-// is a tag that limits ignore, because the server assigned it rather than the client. If g is nil,
-// Over returns t.
+// is a tag that limits ignore, because the server assigned it rather than the client.
 func Over(
-	t tiers.Tier, g *Gate, from netip.Addr, mute string, ids ...tiers.Identity,
+	t tiers.Tier, g *gate.Gate, from netip.Addr, mute string, ids ...tiers.Identity,
 ) tiers.Tier {
-	if g == nil {
-		return t
-	}
 	p := &limitedTier{Tier: t, gate: g, mute: mute}
 	p.self = p.clientOf(from.Unmap().WithZone(""), 0, ids)
 	p.queues.program, p.queues.of = p, make(map[tiers.SessionID]*writeQueue)
@@ -37,7 +30,7 @@ func Over(
 // limitedTier applies rate limits to the requests of one remote Go client.
 type limitedTier struct {
 	tiers.Tier
-	gate   *Gate
+	gate   *gate.Gate
 	self   gate.Client // the client's address and identities at connection time
 	mute   string
 	queues writeQueues

@@ -1,4 +1,5 @@
-package traffic
+// Package pace selects the requests that traffic analysis records.
+package pace
 
 import (
 	"math/bits"
@@ -8,16 +9,16 @@ import (
 	"time"
 )
 
-// targetSampleRate is the approximate number of requests per second that a Pace samples.
+// targetSampleRate is the approximate number of requests per second that a Sampler samples.
 const targetSampleRate = 1000
 
 // idleTimeout without an adjustment means that no request was sampled for at least a second.
 const idleTimeout = 2 * time.Second
 
-// Pace is an adaptive sampler that keeps the cost of traffic analysis roughly constant. It samples
+// Sampler is an adaptive sampler that keeps the cost of traffic analysis roughly constant. It samples
 // every request at low rates, and a random fraction at high rates. The zero value is ready to use,
 // and its methods may be called concurrently.
-type Pace struct {
+type Sampler struct {
 	every atomic.Uint32 // one in this many requests is sampled: a power of 2, where 0 means 1
 
 	mu       sync.Mutex
@@ -28,11 +29,11 @@ type Pace struct {
 }
 
 // Every returns the sampling interval: one in this many requests is sampled. It is a power of 2.
-func (p *Pace) Every() uint32 { return max(1, p.every.Load()) }
+func (p *Sampler) Every() uint32 { return max(1, p.every.Load()) }
 
 // Next decides whether to sample the next request. It returns the number of requests that the
 // sample represents, or 0 to skip the request. It takes a few nanoseconds.
-func (p *Pace) Next() int {
+func (p *Sampler) Next() int {
 	n := p.every.Load()
 	if n <= 1 {
 		return 1
@@ -45,7 +46,7 @@ func (p *Pace) Next() int {
 
 // reset resumes sampling every request after the request rate has dropped sharply. Otherwise the
 // interval would not adapt until the next request happened to be sampled.
-func (p *Pace) reset() {
+func (p *Sampler) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.every.Store(1)
@@ -54,7 +55,7 @@ func (p *Pace) reset() {
 
 // Chose records that a request was sampled. About once per second it adapts the sampling rate to
 // the load, and reports whether it did so.
-func (p *Pace) Chose(now time.Time) bool {
+func (p *Sampler) Chose(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.added++

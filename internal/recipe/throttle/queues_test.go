@@ -1,4 +1,4 @@
-package limits
+package throttle
 
 import (
 	"context"
@@ -9,18 +9,20 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // Pipelined writes are applied in order, at the limit's rate. A request that must not wait, such as
 // a lock release or a read, flushes the writes queued before it.
 func TestWriteQueuesThrottleInOrder(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		tree, g := memtier.New(memtier.Options{}), new(Gate)
+		tree, g := memtier.New(memtier.Options{}), new(gate.Gate)
 		defer tree.Close()
 		p := Over(tree, g, netip.MustParseAddr("10.0.0.7"), "").(*limitedTier)
-		if err := g.Set([]Limit{{Client: "10.0.0.7", Op: "create", Rate: 5}}); err != nil {
+		if err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Op: "create", Rate: 5}}); err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
@@ -95,7 +97,7 @@ func TestWriteQueuesThrottleInOrder(t *testing.T) {
 		}
 
 		// No write waits more than five seconds at the head of the queue, however low the rate.
-		if err := g.Set([]Limit{{Client: "10.0.0.7", Rate: 0.001}}); err != nil {
+		if err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Rate: 0.001}}); err != nil {
 			t.Fatal(err)
 		}
 		start = time.Now()
@@ -118,9 +120,9 @@ func (h *hookedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 
 func TestQueueCannotBeBypassedWhileItsLastWriteIsValidated(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		tree, g := memtier.New(memtier.Options{}), new(Gate)
+		tree, g := memtier.New(memtier.Options{}), new(gate.Gate)
 		defer tree.Close()
-		if err := g.Set([]Limit{{Client: "10.0.0.7", Op: "create", Rate: 1}}); err != nil {
+		if err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Op: "create", Rate: 1}}); err != nil {
 			t.Fatal(err)
 		}
 		hooked := &hookedTier{Tier: tree}

@@ -1,4 +1,4 @@
-package limits
+package throttle
 
 import (
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -7,11 +7,8 @@ import (
 
 // Count makes the session and watch limits of g include remote Go clients, until the returned
 // function is called. The given iterator must yield every client: the tier that [Over] returned for
-// it, and its numbers of sessions and watches. If g is nil, Count does nothing.
-func Count(g *Gate, each func(func(t tiers.Tier, sessions, watches int))) (stop func()) {
-	if g == nil {
-		return func() {}
-	}
+// it, and its numbers of sessions and watches.
+func Count(g *gate.Gate, each func(func(t tiers.Tier, sessions, watches int))) (stop func()) {
 	return g.Count(func(of func(*gate.Client) bool) (sessions, watches int) {
 		each(func(t tiers.Tier, opened, armed int) {
 			p, ok := t.(*limitedTier)
