@@ -78,6 +78,10 @@ func KeptDecoder(b []byte) Codec {
 // Encoded returns the output of an Encoder.
 func (c *Codec) Encoded() []byte { return c.b }
 
+// Decoding reports whether c decodes. A record needs that for a field that it converts, because it
+// must not change itself while it is encoded.
+func (c *Codec) Decoding() bool { return c.decoding }
+
 // Err returns the first decoding error.
 func (c *Codec) Err() error { return c.err }
 
@@ -129,7 +133,7 @@ func List[T any](c *Codec, list *[]T) int {
 }
 
 // Int encodes or decodes a signed integer.
-func Int[T ~int32 | ~int64](c *Codec, v *T) {
+func Int[T ~int | ~int32 | ~int64](c *Codec, v *T) {
 	if c.decoding {
 		*v = T(c.integer())
 	} else {

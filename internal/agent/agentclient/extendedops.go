@@ -22,11 +22,11 @@ func (rc *recovery) rebuildGet(
 	if _, err := rc.c.rpc.roundTrip(ctx, rc.link, protocol.KindRead, q, &got); err != nil {
 		return tiers.Result{}, fmt.Errorf("%w: %w", errSettleInterrupted, err)
 	}
-	if got.Err.Decode() != nil || got.View.Stat.Mzxid >= o.Zxid {
+	if got.Err.Decode() != nil || got.View.Stat.Mzxid >= tiers.Zxid(o.Zxid) {
 		return tiers.Result{}, &tiers.UnknownOutcomeError{
 			Cause: errors.New("applied, but the value that it read from " + path + " was lost"),
 			Write: o.Write.Decode(),
 		}
 	}
-	return tiers.Result{Path: path, Stat: got.View.Stat.Decode(), Data: &got.View.Data}, nil
+	return tiers.Result{Path: path, Stat: got.View.Stat, Data: &got.View.Data}, nil
 }

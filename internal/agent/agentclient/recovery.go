@@ -363,7 +363,7 @@ func (rc *recovery) rebuildResults(
 		if _, err := c.rpc.roundTrip(ctx, l, protocol.KindRead, q, &got); err != nil {
 			return nil, fmt.Errorf("%w: %w", errSettleInterrupted, err)
 		}
-		rs[i].Stat = w.rebuildStat(i, tiers.Zxid(o.Zxid), got.View.Stat.Decode())
+		rs[i].Stat = w.rebuildStat(i, tiers.Zxid(o.Zxid), got.View.Stat)
 		if op.Kind != tiers.OpSetData {
 			continue
 		}
@@ -373,7 +373,7 @@ func (rc *recovery) rebuildResults(
 			rs[i].Path, rs[i].Stat.Version = path, 0
 		} else if recorded != 0 && known {
 			rs[i].Stat.Version, recorded = recorded, 0
-		} else if !known || op.Version == tiers.AnyVersion && got.View.Stat.Mzxid != o.Zxid {
+		} else if !known || op.Version == tiers.AnyVersion && got.View.Stat.Mzxid != tiers.Zxid(o.Zxid) {
 			return nil, &tiers.UnknownOutcomeError{
 				Cause: fmt.Errorf("applied, but the resulting version of %s is unknown", path),
 				Write: o.Write.Decode(),
@@ -385,8 +385,8 @@ func (rc *recovery) rebuildResults(
 
 // autoCreated reports whether op i, a setData, has created its znode, given the outcome of w and
 // the znode's current Stat. That can be unknown if the znode was deleted afterwards.
-func (w *write) autoCreated(i int, o *protocol.Outcome, now *protocol.Stat) (created, known bool) {
-	op := &w.txn.Ops[i]
+func (w *write) autoCreated(i int, o *protocol.Outcome, now *tiers.Stat) (created, known bool) {
+	op, commit := &w.txn.Ops[i], tiers.Zxid(o.Zxid)
 	deletes := func(x tiers.Op) bool { return x.Kind == tiers.OpDelete && x.Path == op.Path }
 	provesExistence := func(x tiers.Op) bool {
 		return (x.Kind == tiers.OpCreate || x.Kind == tiers.OpSetData) && tiers.AtOrBelow(x.Path, op.Path)
@@ -398,10 +398,10 @@ func (w *write) autoCreated(i int, o *protocol.Outcome, now *protocol.Stat) (cre
 		return false, false
 	case slices.ContainsFunc(w.txn.Ops[:i], provesExistence):
 		return false, true
-	case o.Path == op.Path || now.Czxid == o.Zxid:
+	case o.Path == op.Path || now.Czxid == commit:
 		return true, true
 	}
-	return false, now.Czxid != 0 && now.Czxid < o.Zxid
+	return false, now.Czxid != 0 && now.Czxid < commit
 }
 
 // rebuildStat reconstructs the Stat that op i produced in commit z from the znode's current Stat,

@@ -281,7 +281,7 @@ func (ws *watchTable) poll() {
 			var got protocol.Response
 			if wire.Unmarshal(body, &got) == nil && got.Err.Decode() == nil {
 				ws.restore(ws.c.ctx, ws.selectDeferred(func(s *subscription, b *baseline) bool {
-					return b.armFirst || b.zxid <= got.View.Zxid
+					return b.armFirst || b.zxid <= int64(got.View.Zxid)
 				}), nil)
 			}
 			ws.mu.Lock()

@@ -77,7 +77,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			return
 		}
 		c.stall.recordDelivery()
-		c.advanceZxid(got.Zxid)
+		c.advanceZxid(int64(got.Zxid))
 		r, err := c.decodeResult(&got)
 		if err != nil && len(r.Results) == 0 { // rejected before it was decoded
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)

@@ -159,7 +159,7 @@ func (p *pendingRead) receiveFor(x *call, body []byte, err error) {
 		return
 	}
 	if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
-		c.advanceZxid(got.View.Zxid)
+		c.advanceZxid(int64(got.View.Zxid))
 	}
 	r, memberErr := c.decodeResult(&got)
 	if x.link == nil {

@@ -328,9 +328,6 @@ func (q *batchQueue) admit(ctx context.Context, b *tiers.Batch) ([]byte, error) 
 	if q.size.Add(int64(len(body))) < maxQueuedBatches {
 		<-q.turn
 	}
-	if body == nil {
-		return nil, protocol.ErrFrame
-	}
 	return body, nil
 }
 

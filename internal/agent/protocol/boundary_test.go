@@ -46,12 +46,10 @@ func TestRecordsDecodeAtLimits(t *testing.T) {
 	checkRecordAtLimits[Topology](t)
 	checkRecordAtLimits[Query](t)
 	checkRecordAtLimits[Txn](t)
-	checkRecordAtLimits[Response](t)
 	checkRecordAtLimits[Event](t)
 	checkRecordAtLimits[Outcome](t)
 	checkRecordAtLimits[OutcomeQuery](t)
 	checkRecordAtLimits[FeedQuery](t)
-	checkRecordAtLimits[Batch](t)
 	checkRecordAtLimits[UnchangedFeeds](t)
 	checkRecordAtLimits[ClockResponse](t)
 }
@@ -60,9 +58,11 @@ func TestRecordsDecodeAtLimits(t *testing.T) {
 func TestLongListsOfEmptyRecordsDecode(t *testing.T) {
 	const n = 5000
 	transmit(t, &Txn{Ops: make([]Op, n), Caller: make([]Identity, n)})
-	transmit(t, &Batch{Changes: make([]Change, n)})
-	transmit(t, &Response{Results: make([]Result, n), View: View{Children: make([]string, n),
-		ACL: make([]ACL, n), History: make([]Revision, n), Parts: make([]PartResult, n)}})
+	transmit(t, &Batch{Changes: make([]tiers.Change, n)})
+	transmit(t, &Response{Results: make([]tiers.Result, n), View: tiers.View{
+		Children: make([]string, n), ACL: make([]tiers.ACL, n), History: make([]tiers.Revision, n),
+		Parts: make([]tiers.PartResult, n), Losses: make([]tiers.Loss, n),
+	}})
 	transmit(t, new(make(UnchangedFeeds, n)))
 }
 

@@ -4,6 +4,7 @@ import "github.com/strata-coord/strata/internal/wire"
 
 // The records of reads, writes, events and feeds are encoded without reflection. A new field must
 // also be added to its record's Code method; TestCustomCodecMatchesReflectionCodec checks that.
+// Results and changes have no wire types; see response.go.
 
 // Code implements wire.Record.
 func (q *Query) Code(c *wire.Codec) {
@@ -105,122 +106,6 @@ func (a *ACL) Code(c *wire.Codec) {
 }
 
 // Code implements wire.Record.
-func (a *Response) Code(c *wire.Codec) {
-	defer c.End(c.Begin(9))
-	a.Err.Code(c)
-	wire.Int(c, &a.Zxid)
-	a.Write.Code(c)
-	a.View.Code(c)
-	for i := range wire.List(c, &a.Results) {
-		a.Results[i].Code(c)
-	}
-	a.Safe.Code(c)
-	wire.Uint(c, &a.Seq)
-	wire.Int(c, &a.Held)
-	wire.Uint(c, &a.Decided)
-}
-
-// Code implements wire.Record.
-func (v *View) Code(c *wire.Codec) {
-	defer c.End(c.Begin(14))
-	wire.Int(c, &v.Zxid)
-	wire.Int(c, &v.Staleness)
-	c.Bytes(&v.Data)
-	c.Strings(&v.Children)
-	wire.Int(c, &v.Count)
-	for i := range wire.List(c, &v.ACL) {
-		v.ACL[i].Code(c)
-	}
-	v.Stat.Code(c)
-	c.Bool(&v.Armed)
-	for i := range wire.List(c, &v.History) {
-		v.History[i].Code(c)
-	}
-	v.Losses.Code(c)
-	wire.Uint(c, &v.Seq)
-	for i := range wire.List(c, &v.Parts) {
-		v.Parts[i].Code(c)
-	}
-	c.Bool(&v.MarksTTLs)
-	c.Bool(&v.HasTTL)
-}
-
-// Code implements wire.Record.
-func (r *Result) Code(c *wire.Codec) {
-	defer c.End(c.Begin(6))
-	c.String(&r.Path)
-	r.Stat.Code(c)
-	r.Err.Code(c)
-	c.Bool(&r.HasData)
-	c.Bytes(&r.Data)
-	c.Strings(&r.Queue)
-}
-
-// Code implements wire.Record.
-func (p *PartResult) Code(c *wire.Codec) {
-	defer c.End(c.Begin(8))
-	p.Err.Code(c)
-	wire.Int(c, &p.Zxid)
-	wire.Uint(c, &p.Seq)
-	c.Bytes(&p.Data)
-	c.Strings(&p.Children)
-	p.Stat.Code(c)
-	c.Bool(&p.HasTTL)
-	for i := range wire.List(c, &p.ACL) {
-		p.ACL[i].Code(c)
-	}
-}
-
-// Code implements wire.Record.
-func (r *Revision) Code(c *wire.Codec) {
-	defer c.End(c.Begin(8))
-	wire.Int(c, &r.Number)
-	wire.Int(c, &r.Zxid)
-	wire.Int(c, &r.Time)
-	for i := range wire.List(c, &r.Who) {
-		r.Who[i].Code(c)
-	}
-	c.String(&r.Member)
-	c.String(&r.Note)
-	wire.Int(c, &r.Size)
-	c.Bool(&r.Deleted)
-}
-
-// Code implements wire.Record.
-func (list *LossList) Code(c *wire.Codec) {
-	defer c.End(c.Begin(2))
-	c.Bool(&list.Known)
-	for i := range wire.List(c, &list.Losses) {
-		list.Losses[i].Code(c)
-	}
-}
-
-// Code implements wire.Record.
-func (l *Loss) Code(c *wire.Codec) {
-	defer c.End(c.Begin(4))
-	c.String(&l.Name)
-	wire.Int(c, &l.Time)
-	c.Bytes(&l.Data)
-	wire.Int(c, &l.Siblings)
-}
-
-// Code implements wire.Record.
-func (s *Stat) Code(c *wire.Codec) {
-	defer c.End(c.Begin(11))
-	wire.Int(c, &s.Czxid)
-	wire.Int(c, &s.Mzxid)
-	wire.Int(c, &s.Pzxid)
-	wire.Int(c, &s.Ctime)
-	wire.Int(c, &s.Mtime)
-	wire.Int(c, &s.Version)
-	wire.Int(c, &s.Cversion)
-	wire.Int(c, &s.Aversion)
-	wire.Int(c, &s.EphemeralOwner)
-	wire.Int(c, &s.DataLength)
-	wire.Int(c, &s.NumChildren)
-}
-
-// Code implements wire.Record.
 func (w *WriteID) Code(c *wire.Codec) {
 	defer c.End(c.Begin(3))
 	wire.Uint(c, &w.Member)
@@ -278,7 +163,7 @@ func (x *Batch) Code(c *wire.Codec) {
 	}
 	c.Bool(&x.RenewAll)
 	for i := range wire.List(c, &x.Changes) {
-		x.Changes[i].Code(c)
+		codeChange(c, &x.Changes[i])
 	}
 	c.Bool(&x.Complete)
 	c.Bytes(&x.At)
@@ -287,18 +172,6 @@ func (x *Batch) Code(c *wire.Codec) {
 	wire.Int(c, &x.Zxid)
 	wire.Uint(c, &x.Seq)
 	wire.Uint(c, &x.Instance)
-}
-
-// Code implements wire.Record.
-func (x *Change) Code(c *wire.Codec) {
-	defer c.End(c.Begin(5))
-	c.String(&x.Path)
-	c.Bool(&x.Deleted)
-	x.Stat.Code(c)
-	c.Bytes(&x.Data)
-	for i := range wire.List(c, &x.ACL) {
-		x.ACL[i].Code(c)
-	}
 }
 
 // Code implements wire.Record.

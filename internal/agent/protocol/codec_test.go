@@ -7,15 +7,14 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // These types have no Code method, so package wire handles them and their fields by reflection.
 type (
 	reflectedQuery     Query
 	reflectedTxn       Txn
-	reflectedResponse  Response
 	reflectedEvent     Event
-	reflectedBatch     Batch
 	reflectedUnchanged Unchanged
 	reflectedTouch     TouchResponse
 )
@@ -24,9 +23,7 @@ type (
 var recordTypes = []struct{ coded, reflected reflect.Type }{
 	{reflect.TypeFor[Query](), reflect.TypeFor[reflectedQuery]()},
 	{reflect.TypeFor[Txn](), reflect.TypeFor[reflectedTxn]()},
-	{reflect.TypeFor[Response](), reflect.TypeFor[reflectedResponse]()},
 	{reflect.TypeFor[Event](), reflect.TypeFor[reflectedEvent]()},
-	{reflect.TypeFor[Batch](), reflect.TypeFor[reflectedBatch]()},
 	{reflect.TypeFor[Unchanged](), reflect.TypeFor[reflectedUnchanged]()},
 	{reflect.TypeFor[TouchResponse](), reflect.TypeFor[reflectedTouch]()},
 }
@@ -169,7 +166,7 @@ func FuzzCodeMatchesReflection(f *testing.F) {
 }
 
 func TestReadResponseNeedsNoAllocations(t *testing.T) {
-	buffer, sent := make([]byte, 0, 1000), Response{View: View{Data: make([]byte, 100)}}
+	buffer, sent := make([]byte, 0, 1000), EncodeResponse(&tiers.Receipt{View: tiers.View{Data: make([]byte, 100)}}, nil)
 	allocs := testing.AllocsPerRun(100, func() {
 		enc := wire.Encoder(buffer)
 		sent.Code(&enc)

@@ -35,25 +35,6 @@ func DecodeACL(list []ACL) (to []tiers.ACL) {
 	return to
 }
 
-func encodeStat(s *tiers.Stat) Stat {
-	return Stat{
-		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime,
-		Mtime: s.Mtime, Version: s.Version, Cversion: s.Cversion, Aversion: s.Aversion,
-		EphemeralOwner: int64(s.EphemeralOwner), DataLength: s.DataLength,
-		NumChildren: s.NumChildren,
-	}
-}
-
-// Decode returns the tiers.Stat that s represents.
-func (s *Stat) Decode() tiers.Stat {
-	return tiers.Stat{
-		Czxid: tiers.Zxid(s.Czxid), Mzxid: tiers.Zxid(s.Mzxid), Pzxid: tiers.Zxid(s.Pzxid),
-		Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Cversion: s.Cversion,
-		Aversion: s.Aversion, EphemeralOwner: tiers.SessionID(s.EphemeralOwner),
-		DataLength: s.DataLength, NumChildren: s.NumChildren,
-	}
-}
-
 // EncodeWriteID returns the wire form of w.
 func EncodeWriteID(w tiers.WriteID) WriteID {
 	return WriteID{Member: w.Member, Incarnation: w.Incarnation, Number: w.Number}
@@ -62,49 +43,6 @@ func EncodeWriteID(w tiers.WriteID) WriteID {
 // Decode is the inverse of EncodeWriteID.
 func (w *WriteID) Decode() tiers.WriteID {
 	return tiers.WriteID{Member: w.Member, Incarnation: w.Incarnation, Number: w.Number}
-}
-
-// EncodeResponse returns the wire form of a request's result.
-func EncodeResponse(r *tiers.Receipt, err error) Response {
-	a := Response{
-		Err: EncodeError(err), Zxid: int64(r.Zxid), Write: EncodeWriteID(r.Write),
-		View: encodeView(&r.View), Seq: uint64(r.Seq), Decided: uint64(r.Decided),
-		Results: make([]Result, len(r.Results)),
-	}
-	for i := range r.Results {
-		x := &r.Results[i]
-		a.Results[i] = Result{Path: x.Path, Stat: encodeStat(&x.Stat), Err: EncodeError(x.Err)}
-		if x.Data != nil {
-			a.Results[i].HasData, a.Results[i].Data = true, *x.Data
-		}
-		if x.Queue != nil {
-			a.Results[i].Queue = *x.Queue
-		}
-	}
-	return a
-}
-
-// Decode is the inverse of EncodeResponse.
-func (a *Response) Decode() (tiers.Receipt, error) {
-	r := tiers.Receipt{
-		Zxid: tiers.Zxid(a.Zxid), Write: a.Write.Decode(), View: a.View.decode(),
-		Seq: tiers.Seq(a.Seq), Decided: tiers.Seq(a.Decided),
-	}
-	r.Results = slices.Grow(r.Results, len(a.Results))
-	for i := range a.Results {
-		x := &a.Results[i]
-		r.Results = append(r.Results, tiers.Result{
-			Path: x.Path, Stat: x.Stat.Decode(), Err: x.Err.Decode(),
-		})
-		if x.HasData {
-			data := x.Data
-			r.Results[i].Data = &data
-		}
-		if len(x.Queue) > 0 {
-			r.Results[i].Queue = new(x.Queue)
-		}
-	}
-	return r, a.Err.Decode()
 }
 
 // EncodeContract returns the wire form of a route: its path prefix and its consistency guarantees.

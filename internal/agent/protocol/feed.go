@@ -3,7 +3,6 @@ package protocol
 import (
 	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -30,10 +29,9 @@ type ClockResponse struct {
 // Batch is the wire form of tiers.Batch, a group of changes in a change feed. The Fresh timestamp
 // is not included: it follows in the frame as a separate value, on the clock of ClockResponse.Now.
 type Batch struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Renewed  []uint32
 	RenewAll bool
-	Changes  []Change
+	Changes  []tiers.Change
 	Complete bool
 	At       []byte
 	Sum      uint64
@@ -43,16 +41,6 @@ type Batch struct {
 	Zxid     int64
 	Seq      uint64
 	Instance uint64
-}
-
-// Change is the wire form of tiers.Change.
-type Change struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Path     string
-	Deleted  bool
-	Stat     Stat
-	Data     []byte
-	ACL      []ACL // empty for tiers.OpenACL
 }
 
 // EncodeDigest returns the wire form of d.
@@ -73,53 +61,29 @@ func DecodeDigest(b []byte) tiers.Digest {
 }
 
 // EncodeBatch encodes a batch of a change feed, except for its Fresh timestamp, which is sent
-// separately. It returns nil if encoding fails.
+// separately.
 func EncodeBatch(b *tiers.Batch) []byte {
 	x := Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Complete: b.Complete, At: b.At, Sum: b.Sum,
-		Whole: b.Whole, Changes: make([]Change, len(b.Changes)),
+		Whole: b.Whole, Changes: b.Changes,
 		Zxid: int64(b.Progress.Zxid), Seq: uint64(cmp.Or(b.Progress.MemberSeq, b.Progress.Seq)),
 		Instance: b.Progress.Instance,
 	}
-	for i := range b.Changes {
-		c := &b.Changes[i]
-		x.Changes[i] = Change{
-			Path: c.Path, Deleted: c.Deleted, Stat: encodeStat(&c.Stat), Data: c.Data,
-		}
-		if !slices.Equal(c.ACL, tiers.OpenACL) {
-			x.Changes[i].ACL = EncodeACL(c.ACL)
-		}
-	}
-	body, err := wire.Append(nil, &x)
-	if err != nil {
-		return nil
-	}
-	return body
+	enc := wire.Encoder(nil)
+	x.Code(&enc)
+	return enc.Encoded()
 }
 
 // Decode returns the tiers.Batch that x represents, without its Fresh timestamp, which is sent
 // separately.
 func (x *Batch) Decode() *tiers.Batch {
-	b := &tiers.Batch{
+	return &tiers.Batch{
 		Renewed: x.Renewed, RenewAll: x.RenewAll, Complete: x.Complete, At: x.At, Sum: x.Sum,
-		Whole: x.Whole, Changes: make([]tiers.Change, len(x.Changes)),
+		Whole: x.Whole, Changes: x.Changes,
 		Progress: tiers.Progress{
 			Zxid: tiers.Zxid(x.Zxid), Instance: x.Instance, MemberSeq: tiers.Seq(x.Seq),
 		},
 	}
-	for i := range x.Changes {
-		c := &x.Changes[i]
-		b.Changes[i] = tiers.Change{Path: c.Path, Deleted: c.Deleted}
-		if c.Deleted {
-			continue
-		}
-		b.Changes[i].Stat, b.Changes[i].Data = c.Stat.Decode(), c.Data
-		b.Changes[i].ACL = tiers.OpenACL
-		if len(c.ACL) > 0 {
-			b.Changes[i].ACL = DecodeACL(c.ACL)
-		}
-	}
-	return b
 }
 
 // FeedWindow is how many unacknowledged bytes a feed may send. A feed that reaches it pauses, and

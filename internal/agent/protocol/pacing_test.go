@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // slowConn writes 100 kB/s.
@@ -198,7 +199,7 @@ func TestLongResponsesArriveIntact(t *testing.T) {
 			r, values := new(Response), make([]byte, 3*maxPart)
 			random.Read(values)
 			for i, size := range sizes {
-				r.View.Parts = append(r.View.Parts, PartResult{Data: values[i : i+size]})
+				r.View.Parts = append(r.View.Parts, tiers.PartResult{View: tiers.View{Data: values[i : i+size]}})
 			}
 			sent = append(sent, Message{Kind: KindResponse, Size: maxPart, Record: r})
 			from.SendWithNext(sent[len(sent)-1])
@@ -219,7 +220,8 @@ func TestStalledResponseHoldsNoCopyOfItsValues(t *testing.T) {
 		here, _ := net.Pipe()
 		defer here.Close()
 		l := NewLink(here, ServerBuffer)
-		r := &Response{View: View{Parts: slices.Repeat([]PartResult{{Data: make([]byte, size)}}, values)}}
+		part := tiers.PartResult{View: tiers.View{Data: make([]byte, size)}}
+		r := &Response{View: tiers.View{Parts: slices.Repeat([]tiers.PartResult{part}, values)}}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		l.Send(Message{Kind: KindResponse, Size: values * size, Record: r})

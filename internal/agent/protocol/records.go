@@ -32,45 +32,11 @@ type WatchSpec struct {
 	Loose bool
 }
 
-// Stat is the wire form of tiers.Stat.
-type Stat struct {
-	_msgpack                          struct{} `msgpack:",as_array"`
-	Czxid, Mzxid, Pzxid, Ctime, Mtime int64
-	Version, Cversion, Aversion       int32
-	EphemeralOwner                    int64
-	DataLength, NumChildren           int32
-}
-
-// Result is the wire form of tiers.Result.
-type Result struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Path     string
-	Stat     Stat
-	Err      Failure
-	HasData  bool // Data is the result of a get
-	Data     []byte
-	Queue    []string // empty if unknown
-}
-
 // WriteID is the wire form of tiers.WriteID.
 type WriteID struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Member, Incarnation uint32
 	Number              uint64
-}
-
-// Response is the response to a read or a transaction.
-type Response struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Err      Failure
-	Zxid     int64
-	Write    WriteID
-	View     View
-	Results  []Result
-	Safe     LeaseReport // lease of the transaction's session
-	Seq      uint64
-	Held     int64  // nanoseconds spent waiting for Attach.Window; not sent by 0.11.0
-	Decided  uint64 // not sent by 0.11.0
 }
 
 // Event is a watch event that a member sends to an agent. It lists the numbers of the agent's
