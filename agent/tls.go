@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
@@ -66,11 +68,11 @@ type memberDialer struct {
 	log          *slog.Logger
 	members      map[string]struct{} // Config.Members
 	onAllRefused context.CancelFunc  // called when every configured member has rejected the agent
+	warning      rate.Sometimes
 
 	mu       sync.Mutex       // guards the fields below
 	refusals map[string]error // the latest refusal by address
 	accepted string           // the identity that a member last accepted
-	warned   time.Time
 }
 
 // warnEvery is the minimum interval between warnings that a member has rejected the agent.
@@ -79,8 +81,8 @@ const warnEvery = time.Minute
 func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) {
 	who := d.own.Identity()
 	c, err := peernet.DialAgent(ctx, d.network, addr, d.own)
-	refusal := (*peernet.Refusal)(nil)
-	refused := errors.As(err, &refusal) || errors.Is(err, peernet.ErrCertificate)
+	_, isRefusal := errors.AsType[*peernet.Refusal](err)
+	refused := isRefusal || errors.Is(err, peernet.ErrCertificate)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !refused {
@@ -96,10 +98,7 @@ func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) 
 	if len(d.refusals) == len(d.members) {
 		d.onAllRefused()
 	}
-	if now := time.Now(); now.Sub(d.warned) > warnEvery {
-		d.warned = now
-		d.log.Warn("a member rejected this agent's credentials", "err", err)
-	}
+	d.warning.Do(func() { d.log.Warn("a member rejected this agent's credentials", "err", err) })
 	return c, err
 }
 

@@ -59,13 +59,3 @@ type PendingError struct {
 
 func (e *PendingError) Error() string { return e.Refusal.Error() }
 func (e *PendingError) Unwrap() error { return e.Refusal }
-
-// Host is implemented by the tier that a member serves to agents.
-//
-// A ZooKeeper client that has received a zxid requires that state after a reconnect. The zxid of a
-// saved state would thus make the agent's older cache unusable, although the member serves nothing
-// instead. While a member has only that state, it therefore acts toward agents as if its zxid were 0.
-type Host interface {
-	// NeverReachedQuorum reports whether the member has run without a quorum since its start.
-	NeverReachedQuorum() bool
-}

@@ -26,15 +26,12 @@ func loopbackClient(b *testing.B) *Client {
 		Who: func(net.Conn) (agentserver.Agent, error) { return agentserver.Agent{Trusted: true}, nil },
 	})
 	b.Cleanup(func() { s.Close() })
-	c, err := Open(Config{
+	c := Open(Config{
 		Members: []string{l.Addr().String()},
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
 	b.Cleanup(func() { c.Close() })
 	return c
 }

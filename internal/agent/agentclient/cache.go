@@ -89,12 +89,7 @@ func (c *Client) Covers(z tiers.Zxid) bool {
 }
 
 // RecordServed records that the cache has served the state z of the replicated tree.
-func (c *Client) RecordServed(z tiers.Zxid) {
-	highest := &c.watches.cachedZxid
-	for old := highest.Load(); old < int64(z) && !highest.CompareAndSwap(old, int64(z)); {
-		old = highest.Load()
-	}
-}
+func (c *Client) RecordServed(z tiers.Zxid) { raise(&c.watches.cachedZxid, int64(z)) }
 
 // Correct fires the watches that match ev. It is for changes of which members send no event,
 // because they only repair cached data that came from a diverged replica.

@@ -49,7 +49,7 @@ func (p *chunkReader) source(c *Client) *Client {
 	if p.client != nil || p.closed {
 		return p.client
 	}
-	from, err := open(Config{
+	from := open(Config{
 		Members: c.cfg.Members, Dial: c.cfg.Dial, Release: c.cfg.Release, Timeout: chunkTimeout,
 		Logger: c.log.With("for", "chunks of large values"),
 		Find: func() []string {
@@ -57,9 +57,6 @@ func (p *chunkReader) source(c *Client) *Client {
 			return members
 		},
 	}, c, c.delay.yield)
-	if err != nil { // unreachable: c was opened with the same addresses
-		return nil
-	}
 	p.client = from
 	c.work.Go(func() { p.closeWhenIdle(c, from) })
 	return from

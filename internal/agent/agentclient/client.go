@@ -1,6 +1,7 @@
 package agentclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -33,9 +34,6 @@ type Config struct {
 	// or a rebuilt cluster behind a name of several hosts. If it is nil, each name counts as one
 	// host.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
-	// CutOff is the error that Dial returns for a relay that cannot reach a member but may still
-	// have cached data. It may be nil.
-	CutOff error
 	// Release is the version that the client reports to members.
 	Release string
 	// Timeout is how long requests wait while no member is reachable. After that, they fail
@@ -115,22 +113,14 @@ var (
 	_ tiers.SafeSessions = (*sessionTable)(nil)
 )
 
-// Open returns a client that connects in the background. It returns tiers.ErrBadArguments if cfg
-// lacks member addresses or a dial function.
-func Open(cfg Config) (*Client, error) { return open(cfg, nil, runtime.Gosched) }
+// Open returns a client that connects in the background.
+func Open(cfg Config) *Client { return open(cfg, nil, runtime.Gosched) }
 
 // open starts a client. If primary is not nil, the new client only reads chunks of large values for
 // it, and is restricted to the same cluster.
-func open(cfg Config, primary *Client, yield func()) (*Client, error) {
-	if len(cfg.Members) == 0 && cfg.Find == nil || cfg.Dial == nil {
-		return nil, fmt.Errorf("remote: %w: no members to connect to", tiers.ErrBadArguments)
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Timeout == 0 {
-		cfg.Timeout = defaultTimeout
-	}
+func open(cfg Config, primary *Client, yield func()) *Client {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
 	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins)}
 	c.delay.yield, c.delay.backlog = yield, schedulerBacklog
 	if primary != nil {
@@ -152,7 +142,7 @@ func open(cfg Config, primary *Client, yield func()) (*Client, error) {
 	if cfg.Pins != nil {
 		c.work.Go(func() { c.pin.persist(c.ctx, c.log) })
 	}
-	return c, nil
+	return c
 }
 
 // Close disconnects and fails outstanding requests. Open sessions stay alive until their timeouts.
@@ -180,11 +170,13 @@ func (c *Client) Zxid() tiers.Zxid { return tiers.Zxid(c.seen.Load()) }
 // before a response with that zxid is delivered.
 func (c *Client) advanceZxid(z int64) {
 	c.watches.deferred.resolve(c, z)
-	for {
-		old := c.seen.Load()
-		if z <= old || c.seen.CompareAndSwap(old, z) {
-			return
-		}
+	raise(&c.seen, z)
+}
+
+// raise sets x to z, unless it is higher.
+func raise(x *atomic.Int64, z int64) {
+	for old := x.Load(); old < z && !x.CompareAndSwap(old, z); {
+		old = x.Load()
 	}
 }
 

@@ -172,10 +172,7 @@ func (h *testCluster) clientOf(addrs []string) *Client {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		return h.net.Host("10.0.1.1").Dial(ctx, addr)
 	}
-	c, err := Open(Config{Members: addrs, Dial: dial})
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	c := Open(Config{Members: addrs, Dial: dial})
 	h.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			h.t.Error(err)
@@ -373,10 +370,7 @@ func TestClientFollowsRedirectToMember(t *testing.T) {
 		}
 		r := agentserver.ServeRedirect(l, func() []string { return h.addrs })
 		defer r.Close()
-		c, err := Open(Config{Members: []string{addr}, Dial: h.net.Host("10.0.1.1").Dial})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := Open(Config{Members: []string{addr}, Dial: h.net.Host("10.0.1.1").Dial})
 		defer c.Close()
 		if err := c.Ready(t.Context()); err != nil || c.Member() == "" {
 			t.Errorf("Member() = %q, Ready() = %v; want a member and nil", c.Member(), err)

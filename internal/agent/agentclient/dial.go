@@ -52,10 +52,7 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 	_, pinned := c.pin.get()
 	addrs := union(cn.candidates(), pinned, cn.siblings) // not yet dialed
 	cn.siblings = nil
-	known := make(map[string]bool)
-	for _, a := range addrs {
-		known[a] = true
-	}
+	known := slices.Clone(addrs)
 	if len(addrs) == 0 {
 		cancel()
 		return nil, nil, errNotConnected
@@ -100,8 +97,8 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 			// on behalf of its agents.
 			if w := d.ownWelcome(); w != nil && (d.err != nil || w.Alone && !w.Relayed) {
 				for _, a := range w.Members {
-					if !known[a] {
-						known[a] = true
+					if !slices.Contains(known, a) {
+						known = append(known, a)
 						addrs = append(addrs, a)
 					}
 				}
@@ -112,7 +109,7 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 				failed = append(failed, d)
 				cn.siblings = append(cn.siblings, d.siblings...)
 				c.adoption.logMismatch(&d)
-				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
+				if errors.Is(d.err, peernet.ErrNoWayUp) {
 					cn.partitioned = append(cn.partitioned, d.addr)
 				}
 			case !d.welcome.Alone && !(d.welcome.Leads && c.chunksOnly):
@@ -239,7 +236,7 @@ func (cn *connector) isStale(w *protocol.Welcome) bool {
 // handshake sends h on a new connection and returns the response.
 func handshake(l *protocol.Link, h protocol.Hello) (*protocol.Welcome, error) {
 	b, err := protocol.AppendMessage(nil,
-		&protocol.Message{Kind: protocol.KindHello, Body: func() []any { return []any{&h} }})
+		&protocol.Message{Kind: protocol.KindHello, Body: protocol.Values(&h)})
 	if err == nil {
 		err = l.Flush(b)
 	}
@@ -263,27 +260,28 @@ func (cn *connector) candidates() (addrs []string) {
 	c.rpc.mu.Lock()
 	relays := cn.hasRelays
 	c.rpc.mu.Unlock()
-	add := func(more []string) {
-		for _, a := range more {
-			if !slices.Contains(addrs, a) {
-				addrs = append(addrs, a)
-			}
-		}
-	}
-	shuffle := func(s []string) { rand.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] }) }
 	first := 0
-	add(c.cfg.Members)
+	addrs = union(c.cfg.Members)
 	if relays {
 		shuffle(addrs)
 		first = len(addrs)
 	}
-	add(learnt)
-	if c.cfg.Find != nil {
-		add(c.cfg.Find())
-	}
+	addrs = union(addrs, learnt, c.findMembers())
 	shuffle(addrs[first:])
 	slices.SortStableFunc(addrs[first:], func(a, b string) int {
 		return slices.Index(cn.previous, a) - slices.Index(cn.previous, b)
 	})
 	return addrs
+}
+
+// findMembers returns the result of Config.Find, if that is set.
+func (c *Client) findMembers() []string {
+	if c.cfg.Find == nil {
+		return nil
+	}
+	return c.cfg.Find()
+}
+
+func shuffle(addrs []string) {
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 }

@@ -17,7 +17,7 @@ import (
 func TestMemberOfRelease0100IsRefusedUntilItIsUpgraded(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var upgraded atomic.Bool
-		c, err := Open(Config{
+		c := Open(Config{
 			Members: []string{"member:7400"},
 			Dial: func(context.Context, string) (net.Conn, error) {
 				here, there := net.Pipe()
@@ -28,9 +28,6 @@ func TestMemberOfRelease0100IsRefusedUntilItIsUpgraded(t *testing.T) {
 				return here, nil
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer c.Close()
 		synctest.Wait()
 		if err := c.ReadyErr(); !errors.Is(err, ErrOldRelease) || !errors.Is(err, tiers.ErrUnavailable) {

@@ -84,6 +84,14 @@ type call struct {
 	abandonedAt uint64
 }
 
+// decodeBody decodes the arguments of call.done into to. It returns err if the call has failed.
+func decodeBody(body []byte, err error, to any) error {
+	if err != nil {
+		return err
+	}
+	return wire.Unmarshal(body, to)
+}
+
 // abandon fails a call that will get no response. A write that was sent has an unknown outcome.
 func (x *call) abandon(err error) {
 	if x.write != nil && !x.sent.IsZero() {
@@ -179,12 +187,7 @@ func (d *dispatcher) roundTrip(
 	}
 	ch := make(chan error, 1)
 	n := d.start(&call{kind: k, record: record, link: l, urgent: true,
-		done: func(body []byte, err error) {
-			if err == nil {
-				err = wire.Unmarshal(body, to)
-			}
-			ch <- err
-		}})
+		done: func(body []byte, err error) { ch <- decodeBody(body, err, to) }})
 	select {
 	case err := <-ch:
 		return n, err
@@ -208,6 +211,13 @@ func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.dialingRelay = d.c.connector.hasRelay(w)
 	d.resendAll()
 	d.notifyChanged()
+}
+
+// activeLink returns the member connection that takes requests, or nil if there is none.
+func (d *dispatcher) activeLink() *protocol.Link {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.link
 }
 
 // hasCallsOn reports whether an outstanding request is valid only on the connection l.
@@ -251,7 +261,7 @@ func (d *dispatcher) post(k protocol.Kind, n uint64, body ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.link != nil && n != 0 {
-		d.link.Send(protocol.Message{Kind: k, Number: n, Body: func() []any { return body }})
+		d.link.Send(protocol.Message{Kind: k, Number: n, Body: protocol.Values(body...)})
 	}
 }
 
@@ -265,13 +275,7 @@ func (d *dispatcher) disconnect() {
 		d.notifyChanged()
 	}
 	d.dialingRelay = false
-	var own []*call
-	for n, x := range d.calls {
-		if x.link != nil {
-			delete(d.calls, n)
-			own = append(own, x)
-		}
-	}
+	own := d.withdraw(func(x *call) bool { return x.link != nil })
 	d.mu.Unlock()
 	d.c.feeds.failAll()
 	for _, x := range own {
@@ -295,7 +299,7 @@ func (d *dispatcher) failAll(err error) {
 		d.mu.Unlock()
 		return
 	}
-	calls := d.withdraw(func(*call) bool { return true })
+	calls := d.withdraw(func(x *call) bool { return x.link == nil })
 	d.refused = err
 	d.notifyChanged()
 	d.mu.Unlock()
@@ -310,7 +314,7 @@ func (d *dispatcher) failSession(id tiers.SessionID) {
 	var calls []*call
 	d.mu.Lock()
 	if d.connectivity() == Offline {
-		calls = d.withdraw(func(x *call) bool { return x.session() == id })
+		calls = d.withdraw(func(x *call) bool { return x.link == nil && x.session() == id })
 	}
 	d.mu.Unlock()
 	for _, x := range calls {
@@ -318,11 +322,10 @@ func (d *dispatcher) failSession(id tiers.SessionID) {
 	}
 }
 
-// withdraw removes the matching requests that wait for a member, and returns them in order. Callers
-// hold mu.
+// withdraw removes the matching requests, and returns them in order. Callers hold mu.
 func (d *dispatcher) withdraw(matches func(*call) bool) (calls []*call) {
 	for n, x := range d.calls {
-		if x.link == nil && matches(x) {
+		if matches(x) {
 			delete(d.calls, n)
 			calls = append(calls, x)
 		}
@@ -377,13 +380,7 @@ func (d *dispatcher) connError() error {
 func (d *dispatcher) detachRelay(s *feedTable) {
 	d.mu.Lock()
 	d.relay, d.dialingRelay = nil, d.link != nil // the member connection is about to close too
-	var lost []*call
-	for n, x := range d.calls {
-		if x.link == s.relayLink {
-			delete(d.calls, n)
-			lost = append(lost, x)
-		}
-	}
+	lost := d.withdraw(func(x *call) bool { return x.link == s.relayLink })
 	d.mu.Unlock()
 	s.failAll()
 	for _, x := range lost {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	feeds "github.com/strata-coord/strata/internal/store/feed"
+
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
@@ -105,7 +107,10 @@ type feed struct {
 	mismatchSince time.Time
 }
 
-var _ tiers.Feeder = (*Client)(nil)
+var (
+	_ feeds.ProgressRequester = (*feed)(nil)
+	_ feeds.UnchangedReporter = (*feed)(nil)
+)
 
 // Feed implements [tiers.Feeder]. It opens a stream of changes to a subtree, from the relay if that
 // has the whole subtree cached, and otherwise from the member. The stream ends when its connection
@@ -330,7 +335,7 @@ func (f *feed) decode(x *protocol.Frame) (*tiers.Batch, error) {
 		n := f.unacked
 		f.c.rpc.sendTo(f.source, protocol.Message{
 			Kind: protocol.KindFeedAck, Number: x.Number, Urgent: true,
-			Body: func() []any { return []any{n} },
+			Body: protocol.Values(n),
 		})
 		f.unacked = 0
 	}
@@ -452,9 +457,7 @@ func (f *feed) request(q *protocol.FeedQuery, shared bool) {
 	x := &call{kind: protocol.KindFeed, urgent: true, relayable: shared, record: q}
 	x.done = func(body []byte, err error) {
 		var b protocol.ClockResponse
-		if err == nil {
-			err = wire.Unmarshal(body, &b)
-		}
+		err = decodeBody(body, err, &b)
 		s := f.c.rpc.feedTableFor(x)
 		if refused := b.Err.Decode(); err == nil && refused != nil {
 			if s.relayLink != nil { // the relay lacks part of the subtree

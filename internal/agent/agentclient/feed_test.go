@@ -174,15 +174,12 @@ func TestIdleFeedsShareHeartbeatWrites(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		var n atomic.Int64
-		c, err := Open(Config{
+		c := Open(Config{
 			Members: h.addrs, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				conn, err := h.net.Host("10.0.1.1").Dial(ctx, addr)
 				return countingConn{conn, &n}, err
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer c.Close()
 		var all []tiers.Feed
 		for i := range 20 {

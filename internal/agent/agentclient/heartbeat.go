@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -44,9 +45,7 @@ func (t *sessionTable) run() {
 		case <-t.c.ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(t.delay()):
-		case <-t.c.ctx.Done():
+		if retry.Sleep(t.c.ctx, t.delay()) != nil {
 			return
 		}
 		// Renew the client's own session early, together with other heartbeats, to save a request.
@@ -84,9 +83,7 @@ func (t *sessionTable) touchOwn() {
 // running lease, because attaching to the next member counts as a heartbeat. If describe is set,
 // it adds the changed descriptions of the clients.
 func (t *sessionTable) flush(describe bool) {
-	t.c.rpc.mu.Lock()
-	l := t.c.rpc.link
-	t.c.rpc.mu.Unlock()
+	l := t.c.rpc.activeLink()
 
 	t.mu.Lock()
 	var ids []int64

@@ -16,14 +16,6 @@ type leaseState struct {
 	creating  int       // incomplete writes that have started the lease; see claim
 }
 
-// newLeaseState returns the initial state after a request of kind k.
-func newLeaseState(k protocol.Kind) (l leaseState) {
-	if k == protocol.KindAttach {
-		l.proxy = lease.ResumedProxy()
-	}
-	return l
-}
-
 // SafeUntil implements tiers.SafeSessions.
 func (t *sessionTable) SafeUntil(id tiers.SessionID) time.Time {
 	t.mu.Lock()

@@ -64,6 +64,6 @@ func (t *loginTable) attach(l *protocol.Link, w *protocol.Welcome) {
 func (t *loginTable) send(q protocol.Login) {
 	if t.link != nil {
 		t.link.Send(protocol.Message{Kind: protocol.KindLogin, Size: len(q.ID) + len(q.Password),
-			Body: func() []any { return []any{&q} }})
+			Body: protocol.Values(&q)})
 	}
 }

@@ -23,14 +23,11 @@ func (h *testCluster) busyClient(delay time.Duration) (*Client, *protocol.Link) 
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		return h.net.Host("10.0.1.1").Dial(ctx, addr)
 	}
-	c, err := open(Config{Members: h.addrs, Dial: dial}, nil, func() {
+	c := open(Config{Members: h.addrs, Dial: dial}, nil, func() {
 		if busy.Load() {
 			time.Sleep(delay)
 		}
 	})
-	if err != nil {
-		h.t.Fatal(err)
-	}
 	h.t.Cleanup(func() { c.Close() })
 	if err := c.Ready(h.t.Context()); err != nil {
 		h.t.Fatal(err)

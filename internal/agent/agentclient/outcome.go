@@ -1,12 +1,12 @@
 package agentclient
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,20 +29,15 @@ func (c *Client) OutcomeOf(
 	}
 	ch := make(chan result, 1)
 	c.rpc.start(&call{kind: protocol.KindOutcome, record: q, done: func(body []byte, err error) {
-		r := result{err: err}
-		if err == nil {
-			r.err = wire.Unmarshal(body, &r.Outcome)
-		}
+		var r result
+		r.err = decodeBody(body, err, &r.Outcome)
 		ch <- r
 	}})
 
 	select {
 	case r := <-ch:
-		if r.err == nil {
-			r.err = r.Err.Decode()
-		}
-		if r.err != nil {
-			return tiers.Outcome{}, r.err
+		if err := cmp.Or(r.err, r.Err.Decode()); err != nil {
+			return tiers.Outcome{}, err
 		}
 		return tiers.Outcome{
 			Fate: tiers.Fate(r.Fate), Write: r.Write.Decode(), Session: session, Request: request,

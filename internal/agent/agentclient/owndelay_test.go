@@ -25,11 +25,8 @@ func (h *testCluster) onceBusyClient() (*Client, *processLoad) {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		return h.net.Host("10.0.1.1").Dial(ctx, addr)
 	}
-	c, err := open(Config{Members: h.addrs[:1], Dial: dial}, nil,
+	c := open(Config{Members: h.addrs[:1], Dial: dial}, nil,
 		func() { time.Sleep(time.Duration(load.yield.Load())) })
-	if err != nil {
-		h.t.Fatal(err)
-	}
 	h.t.Cleanup(func() { c.Close() })
 	c.delay.mu.Lock()
 	c.delay.backlog = func() time.Duration { return time.Duration(load.backlog.Load()) }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/succession"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,6 +19,14 @@ type PinStore interface {
 	LoadPin() (cluster string, members []string)
 	// SavePin stores the cluster ID and member addresses. It is never called concurrently.
 	SavePin(cluster string, members []string) error
+}
+
+// SuccessorSource is an optional capability of a PinStore. It lets an instance with the role Auto
+// follow the cluster that an operator has recovered or restored in place of its own.
+type SuccessorSource interface {
+	// Successor returns the ID and the member addresses of the cluster that has replaced the pinned
+	// one, or an empty ID. The client then switches to it without further evidence.
+	Successor(pinned string) (cluster string, members []string)
 }
 
 const pinRetryInterval = 5 * time.Second
@@ -103,7 +110,7 @@ func (p *clusterPin) replace(cluster string, members []string) {
 // successor returns the cluster that has replaced the client's according to the store, or an empty
 // ID.
 func (p *clusterPin) successor() (cluster string, members []string) {
-	source, ok := p.store.(succession.Source)
+	source, ok := p.store.(SuccessorSource)
 	if !ok {
 		return "", nil
 	}

@@ -203,7 +203,7 @@ func (s *quorumSearch) nextAddress(ctx context.Context) (addr string, isDirect b
 	}
 
 	// The first rotation has a random order, which spreads a fleet over the members.
-	rand.Shuffle(len(group), func(i, j int) { group[i], group[j] = group[j], group[i] })
+	shuffle(group)
 	addr = slices.MinFunc(group, func(a, b string) int { return s.lastProbe[a] - s.lastProbe[b] })
 	s.lastProbe[addr] = s.probes
 	return addr, isDirect
@@ -214,10 +214,7 @@ func (s *quorumSearch) directAddresses() []string {
 	c := s.cn.c
 	_, reported := c.Whereabouts()
 	_, pinned := c.pin.get()
-	addrs := union(reported, pinned)
-	if c.cfg.Find != nil {
-		addrs = union(addrs, c.cfg.Find())
-	}
+	addrs := union(reported, pinned, c.findMembers())
 	for _, w := range s.responses {
 		if w != nil {
 			addrs = union(addrs, w.Members)

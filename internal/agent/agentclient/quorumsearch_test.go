@@ -175,10 +175,7 @@ func (h *splitCluster) config(seeds ...string) Config {
 }
 
 func (h *splitCluster) open(cfg Config) *Client {
-	c, err := Open(cfg)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	c := Open(cfg)
 	h.t.Cleanup(func() { c.Close() })
 	return c
 }

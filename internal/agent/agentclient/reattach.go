@@ -1,6 +1,7 @@
 package agentclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -8,7 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -90,9 +90,7 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 			t.mu.Unlock()
 			break
 		}
-		select {
-		case <-time.After(retryDelay):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, retryDelay) != nil {
 			return ctxerr.Of(ctx)
 		}
 	}
@@ -132,12 +130,7 @@ func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(erro
 	x := &call{kind: protocol.KindAttach, link: l, record: &q}
 	x.done = func(body []byte, err error) {
 		var a protocol.AttachResponse
-		if err == nil {
-			err = wire.Unmarshal(body, &a)
-		}
-		if err == nil {
-			err = a.Err.Decode()
-		}
+		err = cmp.Or(decodeBody(body, err, &a), a.Err.Decode())
 		if err == nil {
 			t.recordClaim(h, &q.Client)
 			t.recordAttachment(l, h, x.number)
@@ -178,9 +171,7 @@ func (t *sessionTable) mayReclaim(h *heldSession) bool {
 // confirm the session earlier, or if one of this client's own delayed attach requests has moved it
 // elsewhere, as can happen after a partition heals.
 func (t *sessionTable) reclaim(h *heldSession) {
-	t.c.rpc.mu.Lock()
-	l := t.c.rpc.link
-	t.c.rpc.mu.Unlock()
+	l := t.c.rpc.activeLink()
 	if l == nil {
 		return // recovery will reattach it
 	}

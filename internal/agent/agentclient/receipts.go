@@ -20,7 +20,7 @@ const (
 )
 
 // receiptQueue delays the receipts for a member's data while the inbox is behind. It is the agent's
-// part of the flow control that the comment on pause in package server explains. The zero value is
+// part of the flow control that the comment on pause in package agentserver explains. The zero value is
 // ready to use, and it is safe for concurrent use.
 //
 // A receipt is sent once the inbox has delivered all but maxUndelivered of the responses that

@@ -239,7 +239,7 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 	for _, pauses := range []bool{false, true} {
 		faketime.Test(t, func(t *testing.T) {
 			var member atomic.Pointer[protocol.Link]
-			c, err := Open(Config{
+			c := Open(Config{
 				Members: []string{"member:7400"},
 				Dial: func(context.Context, string) (net.Conn, error) {
 					here, there := net.Pipe()
@@ -248,9 +248,6 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 					return here, nil
 				},
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			defer c.Close()
 			synctest.Wait()
 

@@ -253,12 +253,7 @@ func (rc *recovery) settleOne(ctx context.Context, x *call) (bool, error) {
 			o.Fate = uint8(tiers.FateAmbiguous)
 			break
 		}
-		if !retry.Transient(err) {
-			return false, err
-		}
-		select {
-		case <-time.After(retryDelay):
-		case <-ctx.Done():
+		if !retry.Transient(err) || retry.Sleep(ctx, retryDelay) != nil {
 			return false, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -186,12 +187,7 @@ func (cn *connector) recordPath(l *protocol.Link, w *protocol.Welcome) (fled boo
 // must end with l.
 func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
 	c := cn.c
-	for {
-		select {
-		case <-time.After(relayProbeInterval/2 + rand.N(relayProbeInterval)):
-		case <-ctx.Done():
-			return
-		}
+	for retry.Sleep(ctx, relayProbeInterval/2+rand.N(relayProbeInterval)) == nil {
 		if c.Alone() {
 			continue // quorumSearch includes the relays
 		}

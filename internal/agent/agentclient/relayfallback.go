@@ -3,7 +3,6 @@ package agentclient
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
@@ -36,7 +35,7 @@ func (cn *connector) startFallback() {
 	ctx, leave := context.WithCancel(cn.c.ctx)
 	r := &relayFallback{cancel: leave, done: make(chan struct{})}
 	relays := slices.Clone(cn.partitioned)
-	rand.Shuffle(len(relays), func(i, j int) { relays[i], relays[j] = relays[j], relays[i] })
+	shuffle(relays)
 	cn.fallback = r
 	go func() { // joined by stopFallback
 		defer close(r.done)

@@ -36,10 +36,7 @@ func TestWatchFromDiskCacheWaitsUntilMemberReplaysLog(t *testing.T) {
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {
 			return h.net.Host("10.0.1.1").Dial(ctx, addr)
 		}
-		c, err := Open(Config{Members: h.addrs, Dial: dial, Pins: fixedPin(h.cluster)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := Open(Config{Members: h.addrs, Dial: dial, Pins: fixedPin(h.cluster)})
 		defer func() { _ = c.Close() }()
 		const cached = 20
 		c.ResumeWatch(Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,

@@ -3,7 +3,6 @@ package agentclient
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -64,7 +63,7 @@ func (c *Client) siblingsOf(ctx context.Context, addr string) []string {
 		return nil
 	}
 	hosts := hostsOf(addr, c.lookup(ctx, addr, probeLookupTimeout))
-	rand.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	shuffle(hosts)
 	return hosts[:min(len(hosts), maxSiblings)]
 }
 

@@ -1,6 +1,7 @@
 package agentclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -15,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/stall"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -175,12 +175,7 @@ func (t *sessionTable) attach(
 	x.done = func(body []byte, err error) {
 		defer t.countAttaching(id, -1)
 		var a protocol.AttachResponse
-		if err == nil {
-			err = wire.Unmarshal(body, &a)
-		}
-		if err == nil {
-			err = a.Err.Decode()
-		}
+		err = cmp.Or(decodeBody(body, err, &a), a.Err.Decode())
 		if err != nil {
 			ch <- result{err: sessionError(err)}
 			return
@@ -195,14 +190,7 @@ func (t *sessionTable) attach(
 			counts: q.Counts, client: client, claimed: q.Client}
 		h.connection.ID, h.connection.AsOf = q.Connection, 1
 		if k == protocol.KindAttach {
-			h.connection.AsOf = max(1, tiers.Zxid(q.Seen), t.c.Zxid())
-		}
-		if k == protocol.KindAttach && x.resent {
-			h.recordLostAttempt()
-		}
-		h.leaseState = newLeaseState(k)
-		if k == protocol.KindAttach {
-			h.xids, h.mayOwn = requestid.Resumed(), !a.Local
+			h.markResumed(max(tiers.Zxid(q.Seen), t.c.Zxid()), !a.Local, x.resent)
 		}
 
 		t.add(h)
@@ -243,8 +231,18 @@ func (t *sessionTable) attach(
 	return tiers.Lease{}, sessionError(why)
 }
 
+// markResumed records that h has attached an existing session, whose client has seen the given zxid.
+// resent is set if the request was also sent to an earlier member.
+func (h *heldSession) markResumed(seen tiers.Zxid, mayOwn, resent bool) {
+	h.connection.AsOf = max(1, seen)
+	h.proxy, h.xids, h.mayOwn = lease.ResumedProxy(), requestid.Resumed(), mayOwn
+	if resent {
+		h.recordLostAttempt()
+	}
+}
+
 func sessionError(err error) error {
-	if op := (*tiers.OpError)(nil); errors.As(err, &op) {
+	if _, ok := errors.AsType[*tiers.OpError](err); ok {
 		return err
 	}
 	return &tiers.OpError{Op: "session", Err: err}
@@ -360,9 +358,7 @@ func (t *sessionTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending 
 	q := &protocol.CloseSession{Attachment: h.attachment, Lease: h.reattachment()}
 	t.c.rpc.start(&call{kind: protocol.KindClose, record: q, done: func(body []byte, err error) {
 		var a protocol.Response
-		if err == nil {
-			err = wire.Unmarshal(body, &a)
-		}
+		err = decodeBody(body, err, &a)
 		if err != nil {
 			p.Complete(tiers.Receipt{}, sessionError(err))
 			return

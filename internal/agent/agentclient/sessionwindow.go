@@ -7,7 +7,7 @@ import (
 )
 
 // sessionWindow is the largest window that an agent requests for a ZooKeeper session; see
-// sessionWindow in package server.
+// sessionWindow in package agentserver.
 const sessionWindow = 4 << 20
 
 // windowOf returns the protocol.Attach.Window for the session of a client. Go callers have none.

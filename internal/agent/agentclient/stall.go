@@ -76,9 +76,7 @@ func (c *Client) leaveStalledMember() {
 func (c *Client) withProgressTimeout(
 	ctx context.Context, timeout time.Duration,
 ) (context.Context, context.CancelFunc) {
-	c.rpc.mu.Lock()
-	l := c.rpc.link
-	c.rpc.mu.Unlock()
+	l := c.rpc.activeLink()
 	if l == nil {
 		return context.WithTimeout(ctx, timeout)
 	}

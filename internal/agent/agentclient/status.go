@@ -70,32 +70,23 @@ func (c *Client) Cut() bool {
 // Try waits for the first connection attempt and returns its error, whereas Ready keeps waiting.
 // After a failure, requests fail immediately until a member is connected.
 func (c *Client) Try(ctx context.Context) error {
-	for {
-		c.rpc.mu.Lock()
-		link, tried, changed := c.rpc.link, c.rpc.tried, c.rpc.changed
-		c.rpc.mu.Unlock()
-		if link != nil {
-			return nil
-		}
-		if !tried {
-			select {
-			case <-changed:
-				continue
-			case <-ctx.Done():
-			}
-		}
-		err := c.rpc.connError()
-		c.rpc.failAll(err)
-		return err
+	connected := false
+	_ = c.rpc.await(ctx, func() bool { // the end of ctx counts as a failed attempt
+		connected = c.rpc.link != nil
+		return connected || c.rpc.tried
+	})
+	if connected {
+		return nil
 	}
+	err := c.rpc.connError()
+	c.rpc.failAll(err)
+	return err
 }
 
 // Address returns the dialed address of the current member or relay, or an error that explains why
 // there is none.
 func (c *Client) Address() (string, error) {
-	c.rpc.mu.Lock()
-	l := c.rpc.link
-	c.rpc.mu.Unlock()
+	l := c.rpc.activeLink()
 	if l == nil {
 		return "", c.rpc.connError()
 	}

@@ -20,21 +20,18 @@ func TestTryFailsImmediatelyWithoutMember(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
 		strong := tiers.Contract{Tier: "strong", Linearizable: true}
-		c, err := Open(Config{
+		c := Open(Config{
 			Members: h.addrs, Contracts: map[string]tiers.Contract{"/": {Tier: "x"}, "/a": strong},
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				return h.net.Host("10.0.1.1").Dial(ctx, addr)
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer c.Close()
 		started := time.Now()
 		if err := c.Try(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("Try() without a member = %v, want ErrUnavailable", err)
 		}
-		_, err = c.Read(t.Context(), tiers.Query{Path: "/a"})
+		_, err := c.Read(t.Context(), tiers.Query{Path: "/a"})
 		if took := time.Since(started); !errors.Is(err, tiers.ErrUnavailable) || took > time.Second {
 			t.Errorf("Read() = %v after %v, want ErrUnavailable within 1s", err, took)
 		}
@@ -72,7 +69,7 @@ func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		var dials atomic.Int32
-		c, err := Open(Config{Members: h.addrs, Dial: func(
+		c := Open(Config{Members: h.addrs, Dial: func(
 			ctx context.Context, addr string,
 		) (net.Conn, error) {
 			conn, err := h.net.Host("10.0.1.1").Dial(ctx, addr)
@@ -81,9 +78,6 @@ func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
 			}
 			return conn, err
 		}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer c.Close()
 		started := time.Now()
 		if err := c.Ready(t.Context()); err != nil {

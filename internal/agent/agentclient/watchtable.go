@@ -450,9 +450,7 @@ func (ws *watchTable) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) 
 		return nil
 	}
 	since := c.Zxid()
-	c.rpc.mu.Lock()
-	l := c.rpc.link
-	c.rpc.mu.Unlock()
+	l := c.rpc.activeLink()
 	if l != nil {
 		if answered, err := ws.addAtMember(l, w, key, &q); answered {
 			return err

@@ -66,7 +66,7 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 	ac := &agentConn{
 		server: s, cfg: &s.cfg, tier: s.cfg.Tier, link: l, auth: authorizer{agent: who}, quota: a,
 		watches: make(map[uint64]*agentWatch), leases: make(map[uint64]attachment),
-		held: make(map[tiers.SessionID]uint64),
+		held: make(map[tiers.SessionID]uint64), feeds: feedTable{origin: time.Now()},
 	}
 	// The agent's cache can be newer than a restarted member's saved state.
 	ac.ctx, ac.cancel = context.WithCancel(savedstate.Withhold(s.ctx))

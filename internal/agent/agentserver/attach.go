@@ -190,9 +190,6 @@ func (h *holder) reportLoss(id tiers.SessionID, cause error) {
 func (h *holder) notifyLoss(cause error) {
 	h.ac.link.Send(protocol.Message{
 		Kind: protocol.KindSessionLost, Number: h.number, Size: 100,
-		Body: func() []any {
-			x := protocol.EncodeError(cause)
-			return []any{&x}
-		},
+		Body: protocol.Values(new(protocol.EncodeError(cause))),
 	})
 }

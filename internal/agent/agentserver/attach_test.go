@@ -417,6 +417,7 @@ type scriptedThrottler struct {
 	dropped chan tiers.SessionID
 }
 
+func (scriptedThrottler) Throttles() bool           { return true }
 func (scriptedThrottler) Enter() (func(), error)    { return func() {}, tiers.ErrUnavailable }
 func (scriptedThrottler) LetGo(tiers.SessionID)     {}
 func (s scriptedThrottler) Drop(id tiers.SessionID) { s.dropped <- id }

@@ -252,6 +252,7 @@ func (l *lockedThrottler) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pend
 	return l.backlogTest.Submit(ctx, txn)
 }
 
+func (*lockedThrottler) Throttles() bool        { return true }
 func (l *lockedThrottler) Drop(tiers.SessionID) { <-l.validated }
 
 func TestValidationOfThrottledWriteBlocksNeitherReaderNorSessionTable(t *testing.T) {

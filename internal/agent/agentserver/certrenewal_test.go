@@ -123,10 +123,9 @@ func (r *renewalRig) dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // open opens a client of the agent.
 func (r *renewalRig) open() *agentclient.Client {
-	c, err := agentclient.Open(agentclient.Config{
+	c := agentclient.Open(agentclient.Config{
 		Members: []string{memberAddr}, Dial: r.dial, Logger: slog.New(slog.NewTextHandler(&r.agentLog, nil)),
 	})
-	r.check(err)
 	r.t.Cleanup(func() { c.Close() })
 	return c
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,15 +26,14 @@ type Config struct {
 	// rejected.
 	Feeder tiers.Feeder
 	// FeedsOnly is set if the host is a relay rather than a member. A relay serves only change
-	// feeds and chunks of large values, and uses Tier only to report each route's guarantees.
+	// feeds and chunks of large values; see tiers.Query.IsPiece.
 	FeedsOnly bool
-	// Upstream is the connection through which a relay reaches its cluster, and is nil on a member.
-	// When it switches to a re-created cluster, the relay disconnects its agents so that they
-	// verify the cluster ID again.
-	Upstream Upstream
-	// Piece reads a chunk of a large value (see tiers.Query.IsPiece) for an agent. Only a relay
-	// uses it. If nil, a relay refuses such reads.
-	Piece func(ctx context.Context, path string) (tiers.View, error)
+	// PreviousCluster returns the ID of the cluster that a relay used before it last switched to a
+	// re-created one, if any. It is nil on a member.
+	PreviousCluster func() string
+	// Turns limits the expensive work of the host. If nil, the server has its own slots.
+	Turns *turns.Node
+
 	// Routes returns the route prefixes, including "/".
 	Routes func() []string
 	// Changed returns a channel that is closed at the next change of routes or their tiers.
@@ -64,6 +64,13 @@ type Config struct {
 	// routes, or 0 if it has a quorum. Agents that have cached a later znode do not connect. It may
 	// be nil.
 	SyncedThrough func() tiers.Zxid
+	// NeverReachedQuorum reports whether the member has run without a quorum since its start, and so
+	// has only its saved state. It may be nil.
+	//
+	// A ZooKeeper client that has received a zxid requires that state after a reconnect. The zxid of
+	// a saved state would thus make the agent's older cache unusable, although the member serves
+	// nothing instead. Such a member therefore acts toward agents as if its zxid were 0.
+	NeverReachedQuorum func() bool
 	// Quarantined returns the names of the members that are known to be quarantined. Agents reload
 	// their caches when a name is added. It may be nil.
 	Quarantined func() []string
@@ -78,19 +85,11 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Upstream is the client through which a relay reaches its cluster.
-type Upstream interface {
-	// OnClusterChange registers f to be called when the client switches to a cluster that was
-	// re-created with a new ID.
-	OnClusterChange(f func())
-	// PreviousCluster returns the ID of the cluster that the client used before it last switched,
-	// if any.
-	PreviousCluster() string
-}
-
 // Throttler is an optional capability of the tier that Config.TierFor returns for one agent: it
 // delays transactions and new sessions according to rate limits.
 type Throttler interface {
+	// Throttles reports whether any rate limit exists, or any transaction is still delayed.
+	Throttles() bool
 	// Enter applies rate limits to a new session, and returns a *tiers.LimitedError if they reject
 	// it. Otherwise the caller must call the returned function once the session has been opened or
 	// has failed to open.

@@ -20,9 +20,10 @@ const maxFeeds = 4096
 
 // feedTable holds the feeds of one connection.
 type feedTable struct {
-	mu     sync.Mutex
-	origin time.Time              // origin of the clock reported to the agent; guarded by mu
-	open   map[uint64]*feedSender // by request number; guarded by mu
+	origin time.Time // origin of the clock reported to the agent; immutable
+
+	mu   sync.Mutex
+	open map[uint64]*feedSender // by request number; guarded by mu
 
 	loads, updates batchQueue // initialized with open
 
@@ -36,24 +37,15 @@ type feedSender struct {
 	cancel context.CancelFunc
 	acked  notify.Signal // signaled when unacked decreases; capacity 1
 
-	mu      sync.Mutex
-	unacked int        // bytes sent and not acknowledged; guarded by mu
-	source  tiers.Feed // nil until the feed is open; guarded by mu
-
-	reportDue atomic.Bool // the agent is waiting for a progress report
+	unacked   atomic.Int64               // bytes sent and not acknowledged
+	source    atomic.Pointer[tiers.Feed] // nil until the feed is open
+	reportDue atomic.Bool                // the agent is waiting for a progress report
 }
 
 // now returns the current time on the clock reported to the agent.
 func (s *feedTable) now() int64 { return s.toFeedClock(time.Now()) }
 
-func (s *feedTable) toFeedClock(t time.Time) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.origin.IsZero() {
-		s.origin = time.Now()
-	}
-	return int64(t.Sub(s.origin))
-}
+func (s *feedTable) toFeedClock(t time.Time) int64 { return int64(t.Sub(s.origin)) }
 
 // add registers a feed. It returns false if the limit is reached or the number is in use.
 func (s *feedTable) add(number uint64, f *feedSender) bool {
@@ -142,19 +134,14 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 			return
 		}
 		defer source.Close()
-		x.mu.Lock()
-		x.source = source
-		x.mu.Unlock()
+		x.source.Store(&source)
 
 		// The agent discards batches that precede the response.
 		answer(nil)
 		err = ac.streamFeed(ctx, f.Number, x, source)
 		if ac.feeds.remove(f.Number) != nil && ctx.Err() == nil { // unless the agent closed it
 			ac.link.Send(protocol.Message{Kind: protocol.KindFeedEnded, Number: f.Number, Size: 100,
-				Body: func() []any {
-					why := protocol.EncodeError(err)
-					return []any{&why}
-				}})
+				Body: protocol.Values(new(protocol.EncodeError(err)))})
 		}
 	})
 	return nil
@@ -196,7 +183,7 @@ func (ac *agentConn) streamFeed(
 		if err != nil {
 			return err
 		}
-		x.sent(len(body))
+		x.unacked.Add(int64(len(body)))
 		m := protocol.Message{
 			Kind: protocol.KindBatch, Number: number, Size: len(body), Encoded: body,
 			Body: func() []any {
@@ -236,14 +223,11 @@ func (ac *agentConn) reportUnchanged() {
 	for _, x := range s.open {
 		open = append(open, x)
 	}
-	s.mu.Unlock() // the link's writer needs mu, so it must not be held while waiting for a feed
+	s.mu.Unlock() // it must not be held while waiting for a feed
 	s.nextUnchanged = time.Now().Add(time.Duration(len(open)) * unchangedPause)
 	var all protocol.UnchangedFeeds
 	for _, x := range open {
-		x.mu.Lock()
-		source := x.source
-		x.mu.Unlock()
-		if since, through := feed.Unchanged(source); since != through {
+		if since, through := feed.Unchanged(x.feed()); since != through {
 			all = append(all, protocol.Unchanged{
 				Feed: x.number, SinceZxid: int64(since.Zxid), Zxid: int64(through.Zxid),
 				SinceSeq: uint64(since.Seq), Seq: uint64(through.Seq),
@@ -257,42 +241,34 @@ func (ac *agentConn) reportUnchanged() {
 	}
 }
 
-func (x *feedSender) requestProgress() {
-	x.mu.Lock()
-	source := x.source
-	x.mu.Unlock()
-	x.reportDue.Store(true)
-	feed.RequestProgress(source)
+// feed returns the source of the batches, or nil if it is not open yet.
+func (x *feedSender) feed() tiers.Feed {
+	if source := x.source.Load(); source != nil {
+		return *source
+	}
+	return nil
 }
 
-func (x *feedSender) sent(n int) {
-	x.mu.Lock()
-	x.unacked += n
-	x.mu.Unlock()
+func (x *feedSender) requestProgress() {
+	x.reportDue.Store(true)
+	feed.RequestProgress(x.feed())
 }
 
 func (x *feedSender) ack(n int) {
-	x.mu.Lock()
-	x.unacked -= n
-	x.mu.Unlock()
+	x.unacked.Add(-int64(n))
 	x.acked.Set()
 }
 
 // wait blocks until the feed's flow control window has capacity or ctx is done.
 func (x *feedSender) wait(ctx context.Context) error {
-	for {
-		x.mu.Lock()
-		full := x.unacked >= protocol.FeedWindow
-		x.mu.Unlock()
-		if !full {
-			return nil
-		}
+	for x.unacked.Load() >= protocol.FeedWindow {
 		select {
 		case <-x.acked:
 		case <-ctx.Done():
 			return ctxerr.Of(ctx)
 		}
 	}
+	return nil
 }
 
 // maxQueuedBatches is the size at which a batchQueue is full. It must keep the link's writer busy,

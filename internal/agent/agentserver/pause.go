@@ -15,7 +15,7 @@ import (
 // For example, an agent reads 400 values of 1 MB:
 //
 //  1. The agent's callbacks fall behind, so it delays its receipts; see receiptQueue in package
-//     client. That closes the link's window, as a slow network would.
+//     agentclient. That closes the link's window, as a slow network would.
 //  2. The unwritten responses exceed 64 MiB, so the link is full, and the connection is paused.
 //  3. The reader keeps reading, because only the agent's receipts can end the pause. It handles
 //     pings, heartbeats, clock requests and cancellations, so sessions and locks stay alive. All

@@ -44,16 +44,13 @@ func TestAgentHasPriorityOnlyWhileALeaseRuns(t *testing.T) {
 		})
 		defer s.Close()
 		var claimed atomic.Bool
-		c, err := agentclient.Open(agentclient.Config{
+		c := agentclient.Open(agentclient.Config{
 			Members: []string{addr},
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				claimed.Store(peernet.HasPriority(ctx))
 				return network.Host("10.0.1.1").Dial(ctx, addr)
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer c.Close()
 		expect := func(when string, wait time.Duration, want bool) {
 			t.Helper()

@@ -2,6 +2,7 @@ package agentserver
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -145,11 +146,7 @@ func (a *quota) prune(now time.Time) {
 		return
 	}
 	a.pruned = now
-	for id, end := range a.idle {
-		if now.After(end) {
-			delete(a.idle, id)
-		}
-	}
+	maps.DeleteFunc(a.idle, func(_ tiers.SessionID, end time.Time) bool { return now.After(end) })
 }
 
 // unused reports whether the agent has neither connections nor detached sessions.
@@ -184,11 +181,7 @@ func (s *quotaTable) addConn(who *Agent) (*quota, error) {
 	defer s.mu.Unlock()
 	if now := time.Now(); now.Sub(s.pruned) > quotaPruneInterval {
 		s.pruned = now
-		for name, a := range s.byAgent {
-			if a.unused(now) {
-				delete(s.byAgent, name)
-			}
-		}
+		maps.DeleteFunc(s.byAgent, func(_ string, a *quota) bool { return a.unused(now) })
 	}
 	a := s.byAgent[name.String()]
 	if a == nil {

@@ -37,12 +37,9 @@ func startServer(t *testing.T) (*Server, func(subject string) *agentclient.Clien
 	})
 	return s, func(subject string) *agentclient.Client {
 		next = Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: subject}}}
-		c, err := agentclient.Open(agentclient.Config{
+		c := agentclient.Open(agentclient.Config{
 			Members: []string{addr}, Dial: network.Host("10.0.1.1").Dial,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		t.Cleanup(func() { c.Close() })
 		if err := c.Ready(t.Context()); err != nil {
 			t.Fatal(err)

@@ -121,7 +121,7 @@ func (ac *agentConn) readChunk(f protocol.Frame) error {
 	if err := wire.Unmarshal(f.Body, &q); err != nil {
 		return err
 	}
-	if asked := q.Decode(nil); ac.cfg.Piece == nil || !asked.IsPiece() {
+	if asked := q.Decode(nil); !asked.IsPiece() {
 		ac.respondError(f.Number, errFeedsOnly)
 		return nil
 	}
@@ -130,7 +130,7 @@ func (ac *agentConn) readChunk(f protocol.Frame) error {
 	}
 	r := ac.newRequest(&f, 0)
 	ac.work.Go(func() {
-		v, err := ac.cfg.Piece(ac.ctx, q.Path)
+		v, err := ac.tier.Read(ac.ctx, tiers.Query{Path: q.Path, Want: tiers.WantData})
 		r.respondView(&v, err)
 	})
 	return nil

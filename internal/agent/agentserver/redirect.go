@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -50,16 +49,15 @@ func (r *Redirect) serve(c net.Conn) {
 		return
 	}
 	l := protocol.NewLink(c, protocol.ServerBuffer)
-	f, err := l.Read()
-	var h protocol.Hello
-	if err != nil || f.Kind != protocol.KindHello || wire.Unmarshal(f.Body, &h) != nil {
+	number, _, err := readHello(l)
+	if err != nil {
 		return
 	}
 	w := &protocol.Welcome{
 		Err: protocol.EncodeError(errRedirect), Members: r.members(), Now: time.Now().UnixMilli(),
 	}
 	response := &protocol.Message{
-		Kind: protocol.KindResponse, Number: f.Number, Body: func() []any { return []any{w} },
+		Kind: protocol.KindResponse, Number: number, Body: protocol.Values(w),
 	}
 	if writeUnpaced(l, response) == nil {
 		_, _ = l.Read() // wait for the agent to read the response and disconnect

@@ -1,6 +1,7 @@
 package agentserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -45,7 +45,6 @@ type Server struct {
 	quotas quotaTable
 	turns  *turns.Node
 	lobby  *turns.Lobby
-	member savedstate.Host // nil at a relay
 
 	responses   responseBudget
 	renewals    renewalQueue
@@ -66,8 +65,7 @@ func Serve(l net.Listener, h Config) *Server {
 	}
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
 	s.oldAgentWarning.Interval = time.Minute
-	s.turns = turns.Of(h.Tier)
-	s.member, _ = h.Tier.(savedstate.Host)
+	s.turns = cmp.Or(h.Turns, turns.NewNode())
 	s.lobby = s.turns.NewLobby()
 	s.responses.limit = s.turns.MemoryLimit / memoryShare
 	s.instance = rand.Uint64() | 1 // zero means unknown
@@ -80,9 +78,6 @@ func Serve(l net.Listener, h Config) *Server {
 	if h.Members != nil || h.Cluster != nil || h.Alone != nil {
 		last := s.topology()
 		s.work.Go(func() { s.broadcastTopology(last) })
-	}
-	if h.Upstream != nil {
-		h.Upstream.OnClusterChange(s.DisconnectAll)
 	}
 	s.work.Go(s.accept)
 	return s
@@ -202,14 +197,7 @@ func (s *Server) serve(c net.Conn) error {
 	defer waiting.StopReading()
 	l := protocol.NewLink(waiting, protocol.ServerBuffer)
 	l.MaxBody = maxHello
-	f, err := l.Read()
-	if err == nil && f.Kind != protocol.KindHello {
-		err = protocol.ErrFrame
-	}
-	var h protocol.Hello
-	if err == nil {
-		err = wire.Unmarshal(f.Body, &h)
-	}
+	number, h, err := readHello(l)
 	if err != nil {
 		return err
 	}
@@ -238,7 +226,7 @@ func (s *Server) serve(c net.Conn) error {
 	wantsPasswords := !who.Trusted
 	pauses := !s.cfg.FeedsOnly
 	var parts bool // set before the answer is sent
-	answer := protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Body: func() []any {
+	answer := protocol.Message{Kind: protocol.KindResponse, Number: number, Body: func() []any {
 		w := s.welcome()
 		w.Parts, w.WantsPasswords = parts, wantsPasswords
 		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
@@ -293,6 +281,18 @@ func (s *Server) serve(c net.Conn) error {
 	return err
 }
 
+// readHello reads the first request of a connection, and also returns its number.
+func readHello(l *protocol.Link) (number uint64, h protocol.Hello, err error) {
+	f, err := l.Read()
+	if err == nil && f.Kind != protocol.KindHello {
+		err = protocol.ErrFrame
+	}
+	if err == nil {
+		err = wire.Unmarshal(f.Body, &h)
+	}
+	return f.Number, h, err
+}
+
 // writeUnpaced writes m as a single frame without a request for a receipt, which an agent of any
 // release can read. No message may be queued on l.
 func writeUnpaced(l *protocol.Link, m *protocol.Message) error {
@@ -316,8 +316,8 @@ func (s *Server) welcome() protocol.Welcome {
 	if s.cfg.SyncedThrough != nil {
 		w.SyncedThrough = int64(s.cfg.SyncedThrough())
 	}
-	if up := s.cfg.Upstream; up != nil {
-		w.Replaced = up.PreviousCluster()
+	if s.cfg.PreviousCluster != nil {
+		w.Replaced = s.cfg.PreviousCluster()
 	} else if w.Alone {
 		ctx, cancel := context.WithTimeout(context.Background(), renewalTimeout)
 		defer cancel()
@@ -328,8 +328,11 @@ func (s *Server) welcome() protocol.Welcome {
 	return w
 }
 
-// hidesZxid reports whether agents must not learn the member's zxid; see savedstate.Host.
-func (s *Server) hidesZxid() bool { return s.member != nil && s.member.NeverReachedQuorum() }
+// hidesZxid reports whether agents must not learn the member's zxid; see
+// Config.NeverReachedQuorum.
+func (s *Server) hidesZxid() bool {
+	return s.cfg.NeverReachedQuorum != nil && s.cfg.NeverReachedQuorum()
+}
 
 // contracts returns the contracts of all routes.
 func (s *Server) contracts() (all []protocol.Contract) {

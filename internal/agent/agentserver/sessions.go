@@ -44,11 +44,8 @@ type attachment struct {
 
 // throttles reports whether rate limits may be delaying the agent's requests.
 func (ac *agentConn) throttles() bool {
-	if _, limited := ac.tier.(Throttler); !limited {
-		return false
-	}
-	t, ok := ac.tier.(interface{ Throttles() bool })
-	return !ok || t.Throttles()
+	t, ok := ac.tier.(Throttler)
+	return ok && t.Throttles()
 }
 
 // flushThrottled submits the delayed transactions of a session that is leaving this connection.

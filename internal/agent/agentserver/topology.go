@@ -47,8 +47,6 @@ func (s *Server) broadcastTopology(last protocol.Topology) {
 		}
 		last = now
 		s.broadcast(protocol.Message{Kind: protocol.KindTopology, Size: 32 * len(now.Members),
-			Body: func() []any {
-				return []any{&now}
-			}})
+			Body: protocol.Values(&now)})
 	}
 }

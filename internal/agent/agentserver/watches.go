@@ -66,10 +66,8 @@ func (ac *agentConn) registerWatch(s *protocol.WatchSpec) (*agentWatch, error) {
 	if err := ac.quota.addWatches(1); err != nil {
 		return nil, err
 	}
-	scope := tiers.Scope(s.Scope)
 	w := &agentWatch{
-		conn: ac, number: s.Number, loose: s.Loose,
-		once: scope == tiers.ScopeData || scope == tiers.ScopeChildren,
+		conn: ac, number: s.Number, loose: s.Loose, once: watch.OneShot(tiers.Scope(s.Scope)),
 	}
 	ac.mu.Lock()
 	defer ac.mu.Unlock()

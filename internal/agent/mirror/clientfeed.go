@@ -79,7 +79,9 @@ func (f *clientFeed) Close() {
 	}
 }
 
-// RequestProgress implements [feed.RequestProgress].
+var _ feed.ProgressRequester = (*clientFeed)(nil)
+
+// RequestProgress implements [feed.ProgressRequester].
 func (f *clientFeed) RequestProgress() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

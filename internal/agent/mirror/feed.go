@@ -72,7 +72,9 @@ func (r *reader) Close() {
 	}
 }
 
-// RequestProgress implements [feed.RequestProgress].
+var _ feed.ProgressRequester = (*reader)(nil)
+
+// RequestProgress implements [feed.ProgressRequester].
 func (r *reader) RequestProgress() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -178,11 +178,7 @@ func (m *Mirror) evictIdleLoop() {
 			}
 			m.drop(c)
 		}
-		for path, until := range m.refused {
-			if time.Now().After(until) {
-				delete(m.refused, path)
-			}
-		}
+		maps.DeleteFunc(m.refused, func(_ string, until time.Time) bool { return time.Now().After(until) })
 		m.mu.Unlock()
 	}
 }

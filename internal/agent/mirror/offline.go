@@ -103,22 +103,3 @@ func (t *Tier) findOrLoad(path string) *Copy {
 	}
 	return c
 }
-
-// Memory returns the cached subtree from which a relay can stream the changes of path to other
-// agents, and starts caching it if necessary. While no quorum is reachable, it prefers a subtree
-// that is stored on disk. It returns nil if the cache is full.
-func (t *Tier) Memory(path string) *Copy {
-	if c := t.findOrLoad(path); c != nil && c != t.mirror.Find(path) {
-		return c // it encloses a subtree that has not been loaded
-	}
-	t.coalesce(path)
-	c := t.mirror.Use(path)
-	if c != nil && c.path != path && t.up.online() {
-		// A larger subtree cannot be served to other agents if ACLs hide part of it from this
-		// process. Try caching only path, where nothing may be hidden.
-		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {
-			return t.mirror.split(path, true)
-		}
-	}
-	return c
-}

@@ -1,13 +1,14 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/mirror/disk"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -27,9 +28,8 @@ type saver struct {
 	disk *disk.Disk
 	log  *slog.Logger
 	wake notify.Signal // signals that the cache may have changed
-	stop chan struct{} // closed by close
+	stop context.CancelFunc
 	done chan struct{} // closed when run has returned
-	once sync.Once     // guards the closing of stop
 
 	failed bool // the last save failed and was logged; used only by run
 }
@@ -38,11 +38,12 @@ func newSaver(m *Mirror) *saver {
 	if m.cfg.Disk == nil {
 		return nil
 	}
+	ctx, stop := context.WithCancel(context.Background())
 	s := &saver{
 		m: m, disk: m.cfg.Disk, log: m.log, wake: notify.NewSignal(),
-		stop: make(chan struct{}), done: make(chan struct{}),
+		stop: stop, done: make(chan struct{}),
 	}
-	go s.run()
+	go s.run(ctx)
 	return s
 }
 
@@ -58,42 +59,23 @@ func (s *saver) notify() {
 // saver. It must be called before the subtrees are dropped.
 func (s *saver) close() {
 	if s != nil {
-		s.once.Do(func() { close(s.stop) })
+		s.stop()
 		<-s.done
 	}
 }
 
-func (s *saver) run() {
+func (s *saver) run(ctx context.Context) {
 	defer close(s.done)
-	for {
-		select {
-		case <-s.wake:
-		case <-s.stop:
-			s.round(true)
-			return
-		}
-		if !s.sleep(saveDelay) {
-			s.round(true)
-			return
-		}
+	defer s.round(true)
+	for s.wake.Wait(ctx) == nil && retry.Sleep(ctx, saveDelay) == nil {
 		written, left := s.round(false)
 		if left {
 			s.notify()
 		}
-		if !s.sleep(max(minSaveInterval, time.Duration(written)*time.Second/saveBytesPerSecond)) {
-			s.round(true)
+		pause := max(minSaveInterval, time.Duration(written)*time.Second/saveBytesPerSecond)
+		if retry.Sleep(ctx, pause) != nil {
 			return
 		}
-	}
-}
-
-// sleep waits for d. It returns false if the saver is stopped first.
-func (s *saver) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-s.stop:
-		return false
 	}
 }
 

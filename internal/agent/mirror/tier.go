@@ -17,8 +17,8 @@ const (
 	defaultRoom = 64 << 20
 	// idleTime is how long an unused subtree stays cached.
 	idleTime = 5 * time.Minute
-	// initialLoadTimeout is how long a new watch or an offline read waits for its subtree to be
-	// loaded.
+	// initialLoadTimeout is how long a new watch, an offline read or another agent's feed waits for
+	// its subtree to be loaded.
 	initialLoadTimeout = 2 * time.Second
 )
 
@@ -66,8 +66,12 @@ type Tier struct {
 }
 
 var (
-	_ tiers.Tier   = (*Tier)(nil)
-	_ tiers.Feeder = (*Tier)(nil)
+	_ tiers.Tier            = (*Tier)(nil)
+	_ tiers.Feeder          = (*Tier)(nil)
+	_ tiers.PartsReader     = (*Tier)(nil)
+	_ tiers.CacheBypasser   = (*Tier)(nil)
+	_ tiers.WatchCounter    = (*Tier)(nil)
+	_ tiers.DataWatchLister = (*Tier)(nil)
 )
 
 // Over returns a Tier that puts a local cache in front of up. The caller must call [Tier.Close].
@@ -105,9 +109,6 @@ func (t *Tier) Close() error {
 	t.mirror.Close()
 	return t.disk.Close()
 }
-
-// Mirror returns the underlying cache, which can serve change feeds to other agents.
-func (t *Tier) Mirror() *Mirror { return t.mirror }
 
 // Contract returns the upstream's guarantees for path. If path may be cached, it also sets
 // MergedEvents, because the cache can coalesce rapid changes into one watch event.

@@ -38,7 +38,7 @@ func TestMirrorConformsToTierContract(t *testing.T) {
 					tier.mirror.hub.Add("/elsewhere", tiers.ScopeData, new(events))
 					m := tiertest.Member{Tier: tier, Sessions: tier.Sessions(sessions)}
 					if o.Room >= 0 {
-						m.Feeder = tier.Mirror()
+						m.Feeder = tier.mirror
 					}
 					return &tiertest.Cluster{Members: []tiertest.Member{m}}
 				},
@@ -91,7 +91,7 @@ func TestReadWaitsForWatchEvent(t *testing.T) {
 			tier := Over(slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, by},
 				Options{Keep: []string{"/a"}})
 			defer tier.Close()
-			for tier.Mirror().Find("/a") == nil || !tier.Mirror().Find("/a").Wait(t.Context()) {
+			for tier.mirror.Find("/a") == nil || !tier.mirror.Find("/a").Wait(t.Context()) {
 				<-time.After(time.Second)
 			}
 			watcher := new(events)

@@ -12,7 +12,7 @@ import (
 type Upstream interface {
 	tiers.Tier
 	tiers.Feeder
-	ReadsParts() bool
+	tiers.PartsReader
 
 	// The cluster.
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Feed opens a change feed directly from the upstream, unless q.Cached lets the cache serve it. To
-// serve other agents from the cache, use [Tier.Mirror].
+// serve other agents from the cache, use [Tier.RelayFeeder].
 //
 // In the replicated tree, the feed is ordered with the reads of Go callers. Its first complete
 // state includes every commit that they had seen before the call, unless no quorum is reachable.
@@ -70,5 +70,7 @@ func (f *upstreamFeed) mustCatchUp(z tiers.Zxid) bool {
 	return z != 0 && z < f.start && !f.t.up.inOutage()
 }
 
-// RequestProgress implements [feed.RequestProgress].
+var _ feed.ProgressRequester = (*upstreamFeed)(nil)
+
+// RequestProgress implements [feed.ProgressRequester].
 func (f *upstreamFeed) RequestProgress() { feed.RequestProgress(f.Feed) }

@@ -114,6 +114,9 @@ type Message struct {
 	retained int // the message's share of batch.retained
 }
 
+// Values returns a Message.Body for records that are already complete.
+func Values(records ...any) func() []any { return func() []any { return records } }
+
 // Shared identifies an immutable value or list that several messages can reference.
 type Shared struct {
 	first any // a pointer to the first element

@@ -6,11 +6,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// ProgressRequester is implemented by the feeds that support [RequestProgress].
+type ProgressRequester interface{ RequestProgress() }
+
+// UnchangedReporter is implemented by the feeds that support [Unchanged].
+type UnchangedReporter interface {
+	Unchanged() (since, through tiers.Progress)
+}
+
+var (
+	_ ProgressRequester = (*reader)(nil)
+	_ UnchangedReporter = (*reader)(nil)
+)
+
 // RequestProgress makes f deliver a batch with the tree's current position soon, even if its
 // subtree has not changed. It does not block, and may be called concurrently with Next. It does
 // nothing if f is nil or a custom feed, whose periodic batches must then suffice.
 func RequestProgress(f tiers.Feed) {
-	if r, ok := f.(interface{ RequestProgress() }); ok {
+	if r, ok := f.(ProgressRequester); ok {
 		r.RequestProgress()
 	}
 }
@@ -19,9 +32,7 @@ func RequestProgress(f tiers.Feed) {
 // cache that has reached the first one has therefore also reached the second. Both are zero if f is
 // nil or knows no such positions. Unchanged may be called concurrently with Next.
 func Unchanged(f tiers.Feed) (since, through tiers.Progress) {
-	if r, ok := f.(interface {
-		Unchanged() (since, through tiers.Progress)
-	}); ok {
+	if r, ok := f.(UnchangedReporter); ok {
 		return r.Unchanged()
 	}
 	return since, through

@@ -355,10 +355,6 @@ func (d *Disk) Load(path string, most int64) *Copy {
 	return c
 }
 
-// Unknown is the age reported for stored data whose real age cannot be determined, because the
-// system clock was set back after it was saved.
-const Unknown = sleepclock.UnknownAge
-
 func currentMoment() sleepclock.Moment { return sleepclock.Now(time.Now()) }
 
 func (n *checkpoint) point(now sleepclock.Moment) Point {

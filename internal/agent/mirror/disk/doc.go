@@ -1,5 +1,5 @@
 // Package disk persists an agent's cache, so that the agent can serve reads after a restart even if
-// no member is reachable. It is a low-level package; applications set Dir in agent.Config instead.
+// no member is reachable.
 //
 // A [Disk] is a directory with an index and one file for each cached subtree. Files are checksummed
 // and replaced atomically, so after a crash each holds either the new or the previous version. Each
