@@ -6,12 +6,10 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
@@ -40,44 +38,38 @@ func followAdminUsers(path string, log *slog.Logger) (*reload.Value[[]admin.User
 }
 
 // parseAdminUser returns one user for each token of an entry, or one without a token.
-func parseAdminUser(name string, value ast.Node) (users []admin.User, err error) {
-	fields, err := confparse.YAMLMapping(value)
-	if err != nil || len(fields) == 0 {
+func parseAdminUser(name string, value *document.Node) (users []admin.User, err error) {
+	if len(value.Keys) == 0 {
 		return nil, errors.New("want lines like " + exampleAdminUser)
 	}
 
 	u, tokens := admin.User{Name: name}, []string{""}
-	seen := make(map[string]bool)
-	for _, f := range fields {
-		key := f.Key.GetToken().Value
-		values, list, err := confparse.YAMLScalars(f.Value)
+	for i, key := range value.Keys {
+		field := value.Items[i]
 		switch {
-		case err == nil && !list && values[0] == "":
+		case field.IsScalar() && field.Text == "":
 			return nil, errors.New("a key has no value: want role, token or certificate, each with a value")
-		case seen[key]:
-			return nil, fmt.Errorf("the key %s is repeated", key)
 		case key == "token":
-			if tokens, err = authfile.Tokens(f.Value); err != nil {
+			if tokens, err = authfile.Tokens(field); err != nil {
 				return nil, err
 			}
 		case key != "role" && key != "certificate":
 			return nil, errors.New("unknown key: want role, token or certificate")
-		case err != nil || list:
+		case !field.IsScalar():
 			return nil, fmt.Errorf("setting %s: want one value", key)
 		case key == "role":
-			if u.Role, err = parseRole(values[0]); err != nil {
+			if u.Role, err = parseRole(field.Text); err != nil {
 				return nil, err
 			}
 		default:
-			u.Subject = identity.NormalizeSubject(values[0])
+			u.Subject = identity.NormalizeSubject(field.Text)
 		}
-		seen[key] = true
 	}
 
 	switch {
 	case u.Role == 0:
 		return nil, errors.New("the user has no role: want read, register, app, write, backup or change")
-	case !seen["token"] && u.Subject == "":
+	case value.Get("token") == nil && u.Subject == "":
 		return nil, errors.New("the user has neither a token nor a certificate")
 	}
 	for _, token := range tokens {

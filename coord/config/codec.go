@@ -65,9 +65,10 @@ type Format string
 const (
 	// JSON uses the tags and marshalers of encoding/json.
 	JSON Format = "json"
-	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml. The
-	// node unmarshalers of yaml.v3, UnmarshalYAML(*yaml.Node), are not called. Implement
-	// UnmarshalYAML(func(any) error) or encoding.TextUnmarshaler instead.
+	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml. A
+	// type with that library's UnmarshalYAML(ast.Node) cannot be decoded, and the
+	// UnmarshalYAML(*yaml.Node) of yaml.v3 is not called. Implement UnmarshalYAML([]byte) error,
+	// UnmarshalYAML(func(any) error) error or encoding.TextUnmarshaler instead.
 	YAML Format = "yaml"
 	// TOML uses the struct tags of github.com/pelletier/go-toml/v2.
 	TOML Format = "toml"

@@ -1,3 +1,3 @@
-// Package confparse has the building blocks for reading configuration that people write: YAML with
-// line numbers, byte sizes, and a collector of validation errors.
+// Package confparse has the building blocks for reading configuration that people write: durations,
+// byte sizes, and a collector of validation errors.
 package confparse

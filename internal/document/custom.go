@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	goccy "github.com/goccy/go-yaml"
 	"github.com/pelletier/go-toml/v2"
 	"go.yaml.in/yaml/v3"
 
@@ -62,7 +61,7 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 			return true, err
 		}
 	}
-	if u, ok := target.(encoding.TextUnmarshaler); ok && n.isScalar() {
+	if u, ok := target.(encoding.TextUnmarshaler); ok && n.IsScalar() {
 		v.SetZero()
 		if d.format == TOML && n.Kind != String && v.Kind() != reflect.String && d.setScalar(n, v) {
 			return true, nil // a TOML number sets a numeric type directly
@@ -106,21 +105,31 @@ func (d *decoder) callYAMLUnmarshaler(n *Node, v reflect.Value) (handled bool, e
 		UnmarshalYAML(context.Context, []byte) error
 	}:
 		unmarshal = func(text []byte) error { return u.UnmarshalYAML(ctx, text) }
-	case goccy.NodeUnmarshaler, goccy.NodeUnmarshalerContext:
-		// The unmarshaler interfaces of goccy/go-yaml need that library's own syntax tree, so let
-		// it parse the text of this subtree.
-		unmarshal = func(text []byte) error { return goccy.Unmarshal(text, u) }
 	default:
+		if unmarshalsSyntaxTree(v.Type()) {
+			return true, fmt.Errorf("%v has the method UnmarshalYAML(ast.Node) of goccy/go-yaml, which is unsupported: replace it with UnmarshalYAML([]byte) error or UnmarshalYAML(func(any) error) error", v.Type())
+		}
 		return false, nil
 	}
 	text, err := n.YAML()
 	if err != nil {
 		return true, err
 	}
-	if n.isScalar() && !strings.Contains(n.Text, "\n") {
+	if n.IsScalar() && !strings.Contains(n.Text, "\n") {
 		text = text[:len(text)-1] // the final newline
 	}
 	return true, unmarshal(text)
+}
+
+// unmarshalsSyntaxTree reports whether t has a node unmarshaler of goccy/go-yaml, with or without a
+// context. Unlike that of yaml.v3, its Node is an interface.
+func unmarshalsSyntaxTree(t reflect.Type) bool {
+	method, ok := reflect.PointerTo(t).MethodByName("UnmarshalYAML")
+	if !ok {
+		return false
+	}
+	last := method.Type.In(method.Type.NumIn() - 1)
+	return last.Kind() == reflect.Interface && last.Name() == "Node"
 }
 
 // encodeCustom encodes v if its type has a marshaler or a special representation. Otherwise it

@@ -1,25 +1,47 @@
-package document
+package document_test
 
 import (
+	"context"
+	"fmt"
+	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml/ast"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/strata-coord/strata/internal/document"
 )
 
-type syntaxText string
+// Node stands for the interface ast.Node of goccy/go-yaml.
+type Node interface{ GetPath() string }
 
-func (s *syntaxText) UnmarshalYAML(n ast.Node) error {
-	*s = syntaxText(n.Type().String() + " " + n.String())
-	return nil
-}
+type (
+	fromNode        string
+	fromNodeContext string
+	fromV3Node      string
+)
 
-func TestNodeUnmarshalerReceivesResolvedSubtree(t *testing.T) {
-	d, err := Parse([]byte("base: &base 15\nlimit: *base\n"), YAML)
+func (*fromNode) UnmarshalYAML(Node) error                         { return nil }
+func (*fromNodeContext) UnmarshalYAML(context.Context, Node) error { return nil }
+func (*fromV3Node) UnmarshalYAML(*yaml.Node) error                 { return nil }
+
+func TestNodeUnmarshalerOfGoccyFailsWithRemedy(t *testing.T) {
+	d, err := document.Parse([]byte("other: 1\nlimit: 15\n"), document.YAML)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got struct{ Limit syntaxText }
-	if err := d.Decode(&got, false); err != nil || got.Limit != "Integer 15" {
-		t.Errorf("got %q, %v; want \"Integer 15\"", got.Limit, err)
+	for name, into := range map[string]any{
+		"field":   new(struct{ Limit fromNode }),
+		"pointer": new(struct{ Limit *fromNode }),
+		"context": new(struct{ Limit fromNodeContext }),
+	} {
+		got := fmt.Sprint(d.Decode(into, false))
+		if !strings.HasPrefix(got, "line 2: limit:") || !strings.Contains(got, "UnmarshalYAML([]byte) error") {
+			t.Errorf("%s: Decode = %s, want the position and the remedy", name, got)
+		}
+	}
+
+	var ignored struct{ Limit fromV3Node }
+	if err := d.Decode(&ignored, false); err != nil || ignored.Limit != "15" {
+		t.Errorf("with the unmarshaler of yaml.v3, Decode = %q, %v; want 15", ignored.Limit, err)
 	}
 }

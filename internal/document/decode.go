@@ -107,7 +107,7 @@ func (d *decoder) decode(n *Node, v reflect.Value) error {
 		return err
 	case isBytes(v.Type()) && n.Kind == String:
 		v.SetBytes([]byte(n.Text))
-	case !n.isScalar() || !d.setScalar(n, v):
+	case !n.IsScalar() || !d.setScalar(n, v):
 		return d.mismatch(n, v)
 	}
 	return nil

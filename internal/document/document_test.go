@@ -1,17 +1,18 @@
 package document
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
-	goccy "github.com/goccy/go-yaml"
 	"github.com/pelletier/go-toml/v2"
 )
 
@@ -114,18 +115,41 @@ type allTypes struct {
 	Strings  []string
 }
 
-// Other applications, and the values that release 0.2.0 stored, use these libraries directly.
-func TestEncodingInteroperatesWithJSONYAMLAndTOMLLibraries(t *testing.T) {
-	value := allTypes{Embedded{1}, "x", 2, 1 << 60, new(true), []byte{1, 255},
+func sampleOfAllTypes() allTypes {
+	return allTypes{Embedded{1}, "x", 2, 1 << 60, new(true), []byte{1, 255},
 		[3]float64{1, 1e-9, 1e30}, map[int]string{404: "a"}, []any{1, -1, 1.5, "s"},
 		time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC), time.Minute, netip.MustParseAddr("192.0.2.1"),
 		hostList{"a", "b"}, []string{"", "007", "yes", "a: b", "a\nb\n", "🎉", "null", "it's", " a"}}
+}
+
+// goccy/go-yaml 1.19.2 wrote the first file for the sample, and read both files as the sample.
+func TestEncodingInteroperatesWithGoccyYAML(t *testing.T) {
+	theirs, err1 := os.ReadFile("testdata/goccy-wrote.yaml")
+	readable, err2 := os.ReadFile("testdata/goccy-read.yaml")
+	ours, err3 := Editor[allTypes]{Format: YAML}.Encode(sampleOfAllTypes())
+	var got allTypes
+	if err := errors.Join(err1, err2, err3, decodeText(string(theirs), YAML, &got)); err != nil {
+		t.Fatal(err)
+	}
+
+	want := sampleOfAllTypes()
+	want.Skipped, want.Untyped = 0, []any{uint64(1), int64(-1), 1.5, "s"}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("Decode = %+v, want %+v", got, want)
+	}
+	if !bytes.Equal(ours, readable) {
+		t.Errorf("Encode = %s, want %s", ours, readable)
+	}
+}
+
+// Other applications, and the values that release 0.2.0 stored, use these libraries directly.
+func TestEncodingInteroperatesWithJSONAndTOMLLibraries(t *testing.T) {
+	value := sampleOfAllTypes()
 	for f, library := range map[Format]struct {
 		marshal   func(any) ([]byte, error)
 		unmarshal func([]byte, any) error
 	}{
-		JSON: {json.Marshal, json.Unmarshal}, YAML: {goccy.Marshal, goccy.Unmarshal},
-		TOML: {toml.Marshal, toml.Unmarshal},
+		JSON: {json.Marshal, json.Unmarshal}, TOML: {toml.Marshal, toml.Unmarshal},
 	} {
 		theirs, err1 := library.marshal(value)
 		ours, err2 := Editor[allTypes]{Format: f}.Encode(value)

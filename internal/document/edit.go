@@ -117,7 +117,7 @@ func (m merger) omits(n *Node) bool {
 
 // prune returns a copy of n without the fields that are not written.
 func (m merger) prune(n *Node) *Node {
-	if n.isScalar() {
+	if n.IsScalar() {
 		return new(*n)
 	}
 	pruned := n.emptyCopy()
@@ -273,7 +273,7 @@ func (m merger) appendOriginals(b []byte, n *Node) []byte {
 // hasUnknown reports whether the stored node contains a key that the application's type does not
 // have.
 func (m merger) hasUnknown(stored, view *Node) bool {
-	if stored == nil || view == nil || stored.Kind != view.Kind || stored.isScalar() {
+	if stored == nil || view == nil || stored.Kind != view.Kind || stored.IsScalar() {
 		return false
 	}
 	if stored.Kind == List {

@@ -140,7 +140,7 @@ func (e *encoder) encodeMap(v reflect.Value) (*Node, error) {
 		key, err := e.encode(k)
 		if err != nil {
 			return nil, err
-		} else if !key.isScalar() {
+		} else if !key.IsScalar() {
 			return nil, fmt.Errorf("cannot encode a map key of type %v", k.Type())
 		}
 		item, err := e.encode(value)

@@ -122,7 +122,7 @@ func appendJSON(out []byte, n *Node) []byte {
 		return append(out, "null"...)
 	case n.Kind == String:
 		return appendQuoted(out, n.Text)
-	case n.isScalar():
+	case n.IsScalar():
 		return append(out, n.Text...)
 	}
 	brackets := "[]"
@@ -188,4 +188,35 @@ func (n *Node) JSON() ([]byte, error) {
 	}
 	text, err := json.MarshalIndent(value, "", "  ")
 	return append(text, '\n'), err
+}
+
+// YAMLToJSON converts a YAML file to JSON on one line, with its keys in their order. It accepts the
+// spellings that [respell] lists.
+func YAMLToJSON(data []byte) ([]byte, error) {
+	text, err := ReadText(data)
+	if err != nil {
+		return nil, err
+	}
+	d, err := Parse([]byte(respell(string(text))), YAML)
+	if err != nil {
+		return nil, err
+	}
+	spellAsJSON(d.Root)
+	compact := jsontext.Value(appendJSON(nil, d.Root))
+	err = compact.Compact() // fails for .inf and .nan
+	return compact, err
+}
+
+// spellAsJSON rewrites the numbers and booleans that only YAML allows, such as 0x10 and True.
+func spellAsJSON(n *Node) {
+	switch _, isFloat := n.value.(float64); {
+	case n.Kind != Number && n.Kind != Bool, json.Valid([]byte(n.Text)):
+	case isFloat && digitString.MatchString(n.Text): // such as 089, which is not octal
+		n.Kind = String
+	default:
+		n.Text = fmt.Sprint(n.value)
+	}
+	for _, item := range n.Items {
+		spellAsJSON(item)
+	}
 }

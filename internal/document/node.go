@@ -53,7 +53,8 @@ type source struct {
 
 func stringNode(s string) *Node { return &Node{Kind: String, Text: s, value: s} }
 
-func (n *Node) isScalar() bool { return n.Kind < List }
+// IsScalar reports whether n is neither a List nor a Map.
+func (n *Node) IsScalar() bool { return n.Kind < List }
 
 func (n *Node) position(key string) int {
 	if n.index == nil {

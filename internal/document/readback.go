@@ -139,7 +139,7 @@ func (c *maskChecker) keyName(key reflect.Value) string {
 	if key.Kind() == reflect.String {
 		return key.String()
 	}
-	if n, err := (&encoder{fieldCache: c.fieldCache}).encode(key); err == nil && n.isScalar() {
+	if n, err := (&encoder{fieldCache: c.fieldCache}).encode(key); err == nil && n.IsScalar() {
 		return n.Text
 	}
 	return fmt.Sprint(key) // the map has a custom marshaler

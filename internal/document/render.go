@@ -103,7 +103,7 @@ func (s *splicer) replace(start, end int, text []byte) {
 // that is possible.
 func (s *splicer) diff(from, to *Node) bool {
 	mark := len(s.replacements)
-	if from == to || !from.isScalar() && from.Kind == to.Kind && s.diffItems(from, to) {
+	if from == to || !from.IsScalar() && from.Kind == to.Kind && s.diffItems(from, to) {
 		return true
 	}
 	s.replacements = s.replacements[:mark]
@@ -160,7 +160,7 @@ func (s *splicer) endOfLine(offset int) int {
 // escapes, tags or anchors, because the YAML library does not report where other values end.
 func (s *splicer) replaceYAMLScalar(from, to *Node) bool {
 	y := from.yaml
-	if y.Kind != yaml.ScalarNode || from.fromAnchor || !to.isScalar() {
+	if y.Kind != yaml.ScalarNode || from.fromAnchor || !to.IsScalar() {
 		return false
 	}
 	for s.offset < len(s.text) && (s.line < y.Line || s.line == y.Line && s.column < y.Column) {

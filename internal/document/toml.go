@@ -222,7 +222,7 @@ func appendTOMLAssignment(out []byte, key string, n *Node) []byte {
 }
 
 func appendTOMLValue(out []byte, n *Node) []byte {
-	if n.raw != nil || n.isScalar() {
+	if n.raw != nil || n.IsScalar() {
 		return appendJSON(out, n) // scalars have the same syntax, and dates have source text
 	}
 	brackets := "[]"

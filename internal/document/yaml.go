@@ -24,15 +24,18 @@ var (
 // ErrSecondDocument indicates a YAML stream with more than one document.
 var ErrSecondDocument = errors.New("a second YAML document: keep one")
 
-func parseYAML(d *Document) error {
-	text := d.text
+func newYAMLDecoder(text []byte) *yaml.Decoder {
 	if at := yaml12Directive().FindIndex(text); at != nil {
 		text = slices.Clone(text)
 		text[at[1]-1] = '1' // the library accepts only a 1.1 directive, and then ignores it
 	}
-	b := yamlBuilder{nodesLeft: maxExpandedNodes + len(text),
-		bytesLeft: maxExpandedBytes + 2*len(text)}
-	for stream := yaml.NewDecoder(bytes.NewReader(text)); ; {
+	return yaml.NewDecoder(bytes.NewReader(text))
+}
+
+func parseYAML(d *Document) error {
+	b := yamlBuilder{nodesLeft: maxExpandedNodes + len(d.text),
+		bytesLeft: maxExpandedBytes + 2*len(d.text)}
+	for stream := newYAMLDecoder(d.text); ; {
 		var doc yaml.Node
 		if err := stream.Decode(&doc); errors.Is(err, io.EOF) {
 			d.builtNodes = b.nodesBuilt
@@ -54,7 +57,7 @@ func parseYAML(d *Document) error {
 	}
 }
 
-func yamlSyntaxError(err error) error {
+func yamlSyntaxError(err error) *Error {
 	line, text := 1, strings.TrimPrefix(err.Error(), "yaml: ")
 	if at := yamlErrorLine().FindStringSubmatch(text); at != nil {
 		line, _ = strconv.Atoi(at[1])

@@ -50,7 +50,7 @@ func toYAML(n *Node, expand bool) *yaml.Node {
 		return y
 	case y.Kind == 0, expand && y.Tag == "!!str" && strings.Contains(n.Text, "\n"):
 		initYAML(y, n)
-	case expand && !n.isScalar():
+	case expand && !n.IsScalar():
 		y.Style &^= yaml.FlowStyle
 	}
 
@@ -136,7 +136,7 @@ func initYAML(y *yaml.Node, n *Node) {
 	case n.Kind == Map:
 		y.Kind = yaml.MappingNode
 	}
-	if n.flow && !n.isScalar() {
+	if n.flow && !n.IsScalar() {
 		y.Style = yaml.FlowStyle
 	}
 }

@@ -10,9 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
@@ -23,7 +22,7 @@ type Format[C comparable] struct {
 	// Parse returns the credentials of one entry. Its errors must not quote the file, not even the
 	// name or a key: after a typo such as "bob:{token:SECRET, role: read}", any text can be a secret.
 	// The caller adds the line number.
-	Parse func(name string, value ast.Node) ([]C, error)
+	Parse func(name string, value *document.Node) ([]C, error)
 	// Claims, if not nil, returns the claims of a credential.
 	Claims func(C) []Claim
 }
@@ -104,8 +103,8 @@ func CheckPrivate(path string) error {
 
 // Tokens returns the token in value, or those of a list, with which a token can be rotated without
 // a gap.
-func Tokens(value ast.Node) ([]string, error) {
-	tokens, _, err := confparse.YAMLScalars(value)
+func Tokens(value *document.Node) ([]string, error) {
+	tokens, err := value.Texts()
 	if err != nil || len(tokens) == 0 {
 		return nil, errors.New("want a token or a list of tokens")
 	}

@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/parser"
-
 	"github.com/strata-coord/strata/internal/confparse"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 // entry is one user's entry in a file.
@@ -23,35 +20,24 @@ type entry[C comparable] struct {
 // parse returns the credentials of the valid entries, and the mistakes of the others. It fails if
 // the file cannot be split into entries.
 func (f Format[C]) parse(src []byte) (valid []C, mistakes confparse.Errors, err error) {
-	text, err := textfile.Normalize(src)
-	if err != nil {
+	parsed, err := document.ParseEntries(src)
+	if syntax, ok := errors.AsType[*document.Error](err); ok {
+		return nil, nil, fmt.Errorf("line %d is not YAML: want lines like %s", syntax.Line, f.Example)
+	} else if err != nil {
 		return nil, nil, err
-	}
-	// A repeated key is a mistake of its entries, which must not fail the whole file.
-	file, err := parser.ParseBytes(text, 0, parser.AllowDuplicateMapKey())
-	if err != nil {
-		// Use only the error's position, because its text may quote a secret.
-		if at, ok := errors.AsType[yaml.Error](err); ok && at.GetToken() != nil {
-			return nil, nil, fmt.Errorf("line %d is not YAML: want lines like %s",
-				at.GetToken().Position.Line, f.Example)
-		}
-		return nil, nil, fmt.Errorf("the file is not YAML: want lines like %s", f.Example)
 	}
 
 	var entries []*entry[C]
-	for _, doc := range file.Docs {
-		pairs, err := confparse.YAMLEntries(doc)
-		if err != nil {
-			mistakes.Add(fmt.Errorf("line %d: want lines like %s",
-				doc.Body.GetToken().Position.Line, f.Example))
+	for _, p := range parsed {
+		if errors.Is(p.Err, document.ErrNotMapping) {
+			mistakes.Add(fmt.Errorf("line %d: want lines like %s", p.Value.Line, f.Example))
+			continue
 		}
-		for _, pair := range pairs {
-			e := &entry[C]{name: pair.Key.GetToken().Value, line: pair.Line, mistake: pair.Err}
-			if e.mistake == nil {
-				e.credentials, e.mistake = f.Parse(e.name, pair.Value)
-			}
-			entries = append(entries, e)
+		e := &entry[C]{name: p.Key, line: p.Value.Line, mistake: p.Err}
+		if e.mistake == nil {
+			e.credentials, e.mistake = f.Parse(e.name, p.Value)
 		}
+		entries = append(entries, e)
 	}
 	if len(entries) == 0 {
 		return nil, nil, mistakes.Err()

@@ -5,9 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
@@ -26,17 +24,17 @@ func FollowPasswords(path string, log *slog.Logger) (*reload.Value[map[string]st
 	}, log)
 }
 
-func parseLogin(user string, value ast.Node) ([]login, error) {
-	password, list, err := confparse.YAMLScalars(value)
+func parseLogin(user string, value *document.Node) ([]login, error) {
+	password := value.Text
 	switch {
-	case err != nil || list:
+	case !value.IsScalar():
 		return nil, errors.New("want one password")
-	case password[0] == "":
+	case password == "":
 		return nil, errors.New("the user has no password")
 	case user == "" || strings.ContainsAny(user, "/@"):
 		return nil, errors.New("a user name must not be empty or contain a slash or an at sign")
-	case strings.ContainsAny(user+password[0], "\x00\ufffd"): // the parser replaces invalid bytes
+	case strings.ContainsAny(user+password, "\x00\ufffd"): // the parser replaces invalid bytes
 		return nil, errors.New("the entry is not valid UTF-8: save the file as UTF-8")
 	}
-	return []login{{user, password[0]}}, nil
+	return []login{{user, password}}, nil
 }

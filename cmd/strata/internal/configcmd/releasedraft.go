@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -145,11 +145,11 @@ func formatDraft(r *release.Release) ([]byte, error) {
 
 // draftAsJSON converts the YAML draft of r to JSON, which "release apply" also accepts.
 func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
-	text, err := yaml.YAMLToJSON(draft)
+	text, err := document.YAMLToJSON(draft)
 	if err != nil || verifyDraft(r, text) != nil {
 		return nil, errors.New("draft release: JSON cannot represent the values: omit -o json")
 	}
-	return text, nil
+	return append(text, '\n'), nil
 }
 
 // verifyDraft returns an error unless the generated release file parses back to the values of r.

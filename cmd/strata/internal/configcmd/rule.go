@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -110,7 +110,7 @@ func (f *ruleFlags) rule(stdin io.Reader) (r rules.Rule, err error) {
 	}
 	text, err := cli.ReadArgOrFile(from, stdin)
 	if err == nil && !json.Valid(text) {
-		text, err = yaml.YAMLToJSON(text)
+		text, err = document.YAMLToJSON(text)
 	}
 	if err != nil {
 		return r, fmt.Errorf("--schema: %w", err)

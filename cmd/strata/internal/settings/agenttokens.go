@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
@@ -20,7 +19,7 @@ type agentTokens map[[sha256.Size]byte]string
 type agentToken struct{ name, token string }
 
 // parseAgentTokens parses an entry NAME: TOKEN, or NAME: [TOKEN, ...].
-func parseAgentTokens(name string, value ast.Node) (parsed []agentToken, err error) {
+func parseAgentTokens(name string, value *document.Node) (parsed []agentToken, err error) {
 	if certs.CheckName(name) != nil { // its error quotes the name
 		return nil, errors.New(`invalid agent name: want a name that "strata ca --agent" accepts, of letters, digits and -_.@`)
 	}

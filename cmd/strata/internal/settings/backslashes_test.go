@@ -1,9 +1,10 @@
 package settings
 
 import (
+	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 func TestWindowsPathInDoubleQuotesIsRejected(t *testing.T) {
@@ -12,10 +13,14 @@ func TestWindowsPathInDoubleQuotesIsRejected(t *testing.T) {
 		`"C:\Users\me\strata"`: false, `"C:\temp\new"`: false, `".\backups"`: false,
 		`"C:\Program Files"`: false, `"C:\Logs"`: false, `"C:\_data"`: false,
 	} {
-		var value string
-		if err := yaml.Unmarshal([]byte(text), &value); err != nil {
-			t.Fatalf("parse %s: %v", text, err)
+		entries, err := document.ParseEntries([]byte("data-dir: " + text))
+		if err != nil {
+			if valid || !strings.Contains(err.Error(), "single quotes") {
+				t.Errorf("parse %s = %v, want valid = %t, or advice to use single quotes", text, err, valid)
+			}
+			continue
 		}
+		value := entries[0].Value.Text
 		if err := checkBackslashes("windows", []string{value}); (err == nil) != valid {
 			t.Errorf("check of %s on Windows = %v, want valid = %t", text, err, valid)
 		}

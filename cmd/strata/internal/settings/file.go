@@ -10,13 +10,11 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
@@ -47,49 +45,68 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	if err := textfile.CheckUTF8(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	// Without a final newline, the parser would silently drop a tag at the end of the file.
-	file, err := parser.ParseBytes(slices.Concat(src, []byte("\n")), 0)
-	if err != nil {
-		return fmt.Errorf("%s is not YAML: %s", path,
-			strings.TrimSpace(yaml.FormatError(err, false, false)))
-	}
-	s.file = yamlFile{path: path}
-	for i, doc := range file.Docs {
-		if i > 0 {
-			return fmt.Errorf("%s has several YAML documents: keep one", path)
-		}
-		if s.file.entries, err = confparse.YAMLEntries(doc); err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-	}
+	entries, err := document.ParseEntries(src)
 	switch {
-	case len(s.file.entries) > 0:
+	case err != nil:
+		return fmt.Errorf("%s is not YAML: %w", path, err)
+	case slices.ContainsFunc(entries, func(e document.Entry) bool { return e.Document > 0 }):
+		return fmt.Errorf("%s has several YAML documents: keep one", path)
+	case len(entries) > 0:
 	case bytes.Count(src, []byte("---")) > 1 && !textfile.IsBlank(src):
 		// The parser stops at an empty document.
 		s.Notes = append(s.Notes, `the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
 	default:
 		s.Notes = append(s.Notes, "the configuration file contains no settings")
 	}
+
+	s.file = yamlFile{path: path, entries: make(map[string]document.Entry)}
 	var errs confparse.Errors
-	for _, e := range s.file.entries {
-		err := setFromFile(e.MappingValueNode, flags)
-		if err != nil && e.Err != nil { // report the cause
-			err = fmt.Errorf("%s: %w", e.Key.GetToken().Value, e.Err)
-		}
-		place := fmt.Sprintf("%s:%d", path, e.Line)
-		if e.Key.GetToken().Value == "services" && errors.As(err, new(confparse.Errors)) {
-			place = path // the error of each entry has its own line
-		}
-		errs.AddIf(err != nil, "%s: %w", place, err)
+	for _, e := range entries {
+		errs.Add(s.file.apply(e, flags))
 	}
 	return errs.Err()
+}
+
+// yamlFile is a configuration file that has been applied to the flags.
+type yamlFile struct {
+	path    string
+	entries map[string]document.Entry // by key
+}
+
+// apply adds an entry, and sets its flag.
+func (f *yamlFile) apply(e document.Entry, flags *pflag.FlagSet) error {
+	if errors.Is(e.Err, document.ErrNotMapping) {
+		return fmt.Errorf("%s: line %d: %w", f.path, e.Value.Line, e.Err)
+	}
+	place := fmt.Sprintf("%s:%d", f.path, e.Value.Line)
+	if first, repeated := f.entries[e.Key]; repeated {
+		return fmt.Errorf("%s: the key %q is already set in line %d", place, e.Key, first.Value.Line)
+	}
+	f.entries[e.Key] = e
+	if e.Err != nil && !slices.Contains(misreadKeys, e.Key) {
+		return f.entryError(e)
+	}
+
+	err := setFromFile(e.Key, e.Value, flags)
+	if err == nil {
+		return nil
+	}
+	if e.Key == "services" && errors.As(err, new(confparse.Errors)) {
+		place = f.path // the error of each entry has its own line
+	}
+	return fmt.Errorf("%s: %w", place, err)
+}
+
+// entryError adds the position and the key to e.Err.
+func (f *yamlFile) entryError(e document.Entry) error {
+	return fmt.Errorf("%s:%d: %s: %w", f.path, e.Value.Line, e.Key, e.Err)
 }
 
 // fileReader is a Member or an Agent.
 type fileReader interface {
 	Register(*pflag.FlagSet)
 	readFile(path string, flags *pflag.FlagSet) error
-	reloaded(error) (Reloadable, error)
+	reloadable() Reloadable
 }
 
 // followFile sets ReloadFile and ReadAgain for the configuration file at path, which has been
@@ -105,7 +122,8 @@ func (s *Common) followFile(path string, flags *pflag.FlagSet, newSettings func(
 		again.Register(againFlags)
 		// As in the first read, skip the values that the command line overrides. They may be invalid.
 		againFlags.VisitAll(func(f *pflag.Flag) { f.Changed = flags.Changed(f.Name) })
-		next, err := again.reloaded(again.readFile(path, againFlags))
+		err := again.readFile(path, againFlags)
+		next := again.reloadable()
 		if s.SyncFromFlag {
 			next.Sync = s.Sync
 		}
@@ -113,20 +131,12 @@ func (s *Common) followFile(path string, flags *pflag.FlagSet, newSettings func(
 	}
 }
 
-// reloaded returns the settings of a file that was just read again, with the result err.
-func (s *Common) reloaded(err error) (Reloadable, error) {
-	for _, key := range []string{"sync", "services"} {
-		if e := s.file.entry(key); err == nil && e.Err != nil {
-			err = fmt.Errorf("%s:%d: %s: %w", s.file.path, e.Line, key, e.Err)
-		}
-	}
-	return s.Reloadable, err
-}
+func (s *Common) reloadable() Reloadable { return s.Reloadable }
 
 // yamlValue is a flag value whose YAML form is richer than its command line form.
 type yamlValue interface {
-	setYAML(ast.Node) error
-	yaml() any
+	setYAML(*document.Node) error
+	yaml() *document.Node
 }
 
 // isKey reports whether f may appear in a configuration file.
@@ -134,8 +144,7 @@ func isKey(f *pflag.Flag) bool {
 	return f.Name != "config" && f.Name != "help" && (f.Name != "check" || f.Value.Type() != "bool")
 }
 
-func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
-	key := e.Key.GetToken().Value
+func setFromFile(key string, value *document.Node, flags *pflag.FlagSet) error {
 	flag := flags.Lookup(key)
 	if flag == nil || !isKey(flag) {
 		return unknownKey(key, flags)
@@ -145,13 +154,12 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 			return nil
 		}
 		cli.MarkInFile(flag)
-		confparse.KeepYAMLText(e.Value)
-		if err := more.setYAML(e.Value); err != nil {
+		if err := more.setYAML(value); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 		return nil
 	}
-	values, list, err := confparse.YAMLScalars(e.Value)
+	values, err := value.Texts()
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
@@ -163,12 +171,12 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 	}
 	cli.MarkInFile(flag)
 	if repeatable, ok := flag.Value.(pflag.SliceValue); ok {
-		if !list && flag.Value.Type() == "stringSlice" {
+		if value.IsScalar() && flag.Value.Type() == "stringSlice" {
 			values = splitList(values[0])
 		}
 		return repeatable.Replace(values)
 	}
-	if list {
+	if !value.IsScalar() {
 		return fmt.Errorf("setting %s: want one value, found a list", key)
 	}
 	if err := setFlag(flag, values[0]); err != nil {
@@ -177,12 +185,12 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkBackslashes rejects the remains of a Windows path in double quotes, such as "C:\Users\me" or
+// checkBackslashes rejects the remains of a Windows path in double quotes, such as "C:\Logs" or
 // ".\temp". YAML reads its backslashes as escapes, which would select another directory.
 func checkBackslashes(goos string, values []string) error {
 	escaped := func(r rune) bool {
-		// These come from \_, \L, \P and an invalid \U.
-		return unicode.IsControl(r) || strings.ContainsRune("\u00a0\u2028\u2029\ufffd", r)
+		// These come from \_, \L and \P.
+		return unicode.IsControl(r) || strings.ContainsRune("\u00a0\u2028\u2029", r)
 	}
 	for _, v := range values {
 		if goos == "windows" && strings.ContainsFunc(strings.TrimSuffix(v, "\n"), escaped) {

@@ -7,16 +7,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/goccy/go-yaml/parser"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 func TestSyncEntrySetsHookTimeout(t *testing.T) {
 	parse := func(keys string) (sets FileSets, err error) {
-		file, err := parser.ParseBytes([]byte("[{files: /config/a=a"+keys+"}]"), 0)
+		entries, err := document.ParseEntries([]byte("sync: [{files: /config/a=a" + keys + "}]"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = sets.setYAML(file.Docs[0].Body)
+		err = sets.setYAML(entries[0].Value)
 		return sets, err
 	}
 	for keys, want := range map[string]time.Duration{

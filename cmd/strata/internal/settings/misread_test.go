@@ -166,3 +166,18 @@ func TestValueWithoutEffectCausesWarning(t *testing.T) {
 		expectNote(t, file, s.Notes, want)
 	}
 }
+
+func TestFileWithAmbiguousEntriesIsRefused(t *testing.T) {
+	for file, want := range map[string]string{
+		"name: a\ntick: 1s\nname: b\n": `:3: the key "name" is already set in line 1`,
+		"name: a\n---\ntick: 1s\n":     "several YAML documents",
+		"name: *secret\n":              ":1: name: the YAML alias",
+		"<<: {name: secret}\n":         ":1: <<: the YAML merge key",
+		"# c\nname: 'secret' x\n":      "is not YAML: line 2",
+	} {
+		_, _, err := parse(t, file)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: Read = %v, want %q and no value", file, err, want)
+		}
+	}
+}

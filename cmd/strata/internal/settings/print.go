@@ -1,16 +1,18 @@
 package settings
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/lazyre"
 )
 
@@ -127,67 +129,80 @@ func (s *Member) describeZeroValue(name string) string {
 	return ""
 }
 
-// plainValue is the text of a flag that is not a string, such as a number, duration or boolean.
-type plainValue string
+var (
+	// word matches the numbers, durations and booleans that need no quotes.
+	word = lazyre.New(`^-?[\pL\d][\pL\d.+-]*$`)
+	// plainText matches text without YAML syntax. Unless it is a path or an IPv4 address, it starts
+	// with a letter, because the versions of YAML have many different notations for numbers.
+	plainText = lazyre.New(`^(\pL|\.{0,2}/|(\d+\.){3}\d)[\pL\pN/._:=,@+-]*$`)
+	// notString matches the plainText that YAML parsers may read as another type.
+	notString = lazyre.New(`^(?i:null|true|false|y|n|yes|no|on|off)$|:$`)
+)
 
-// word matches the plainValues that need no quotes.
-var word = lazyre.New(`^-?[\pL\d][\pL\d.+-]*$`)
+func textNode(text string) *document.Node { return &document.Node{Kind: document.String, Text: text} }
 
 // yamlValueOf returns the value of f as it appears in a configuration file.
-func yamlValueOf(f *pflag.Flag) any {
+func yamlValueOf(f *pflag.Flag) *document.Node {
 	if structured, ok := f.Value.(yamlValue); ok {
 		return structured.yaml()
 	}
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return append([]string{}, list.GetSlice()...)
-	}
-	if kind := f.Value.Type(); kind != "string" && kind != "text" {
-		return plainValue(f.Value.String())
-	}
-	return f.Value.String()
-}
-
-// formatSetting returns the lines of a key with a result of yamlValueOf.
-func formatSetting(key string, value any) string {
-	text, isBlock := formatValue(value)
-	if isBlock {
-		return key + ":\n" + prefixLines("  ", text)
-	}
-	return key + ": " + text
-}
-
-// formatValue returns the lines of a value, and whether they must begin below the value's key.
-func formatValue(value any) (text string, isBlock bool) {
-	switch v := value.(type) {
-	case []string:
-		return formatList(v)
-	case []any:
-		return formatList(v)
-	case yaml.MapSlice:
-		for _, item := range v {
-			text += formatSetting(confparse.FormatYAMLString(fmt.Sprint(item.Key)), item.Value)
+	if values, ok := f.Value.(pflag.SliceValue); ok {
+		list := &document.Node{Kind: document.List}
+		for _, text := range values.GetSlice() {
+			list.Items = append(list.Items, textNode(text))
 		}
-		return text, true
-	case bool:
-		return fmt.Sprintln(v), false
-	case plainValue:
-		if word().MatchString(string(v)) {
-			return fmt.Sprintln(v), false
-		}
+		return list
 	}
-	return confparse.FormatYAMLString(fmt.Sprint(value)) + "\n", false
+	n := textNode(f.Value.String())
+	if kind := f.Value.Type(); kind != "string" && kind != "text" && word().MatchString(n.Text) {
+		n.Kind = document.Number // needs no quotes
+	}
+	return n
 }
 
-func formatList[T any](items []T) (text string, isBlock bool) {
-	if len(items) == 0 {
-		return "[]\n", false
+// sameYAML reports whether two values are printed alike.
+func sameYAML(a, b *document.Node) bool { return formatSetting("", a) == formatSetting("", b) }
+
+// formatSetting returns the lines of a key with its value.
+func formatSetting(key string, value *document.Node) string {
+	if len(value.Items) > 0 {
+		return key + ":\n" + prefixLines("  ", formatValue(value))
 	}
+	return key + ": " + formatValue(value)
+}
+
+// formatValue returns the lines of a value.
+func formatValue(n *document.Node) string {
 	var b strings.Builder
-	for _, item := range items {
-		lines, _ := formatValue(item)
-		b.WriteString("-" + prefixLines("  ", lines)[1:])
+	switch n.Kind {
+	case document.Map:
+		for i, key := range n.Keys {
+			b.WriteString(formatSetting(formatString(key), n.Items[i]))
+		}
+		return cmp.Or(b.String(), "{}\n")
+	case document.List:
+		for _, item := range n.Items {
+			b.WriteString("-" + prefixLines("  ", formatValue(item))[1:])
+		}
+		return cmp.Or(b.String(), "[]\n")
+	case document.Bool, document.Number:
+		return n.Text + "\n"
 	}
-	return b.String(), true
+	return formatString(n.Text) + "\n"
+}
+
+// formatString returns a scalar on one line that YAML parsers read as the string text.
+//
+// YAML cannot represent invalid UTF-8. Such text is returned unescaped, so that ReadYAML rejects
+// it, whereas an escape would be read as another character.
+func formatString(text string) string {
+	switch {
+	case !utf8.ValidString(text):
+		return `"` + text + `"`
+	case plainText().MatchString(text) && !notString().MatchString(text):
+		return text
+	}
+	return strconv.Quote(text) // YAML has all of Go's escapes
 }
 
 func commentOut(text string) string { return prefixLines("# ", text) }

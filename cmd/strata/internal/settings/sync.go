@@ -5,17 +5,15 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/filesync"
 )
 
@@ -78,7 +76,7 @@ func (s *SyncFlags) Read(files []string) error {
 // FileSet is one entry of the sync setting: files that are updated together.
 type FileSet struct {
 	SyncFlags
-	source any // the entry as written in the flag or file
+	source *document.Node // the entry as written in the flag or file
 }
 
 // FileSets is the value of --sync, or of the sync key.
@@ -100,7 +98,7 @@ func (s *FileSets) Type() string { return "files" }
 
 // Set implements pflag.Value. Each --sync flag adds a FileSet that contains a single file.
 func (s *FileSets) Set(text string) error {
-	x := FileSet{source: text}
+	x := FileSet{source: textNode(text)}
 	return s.add(&x, []string{text})
 }
 
@@ -134,47 +132,40 @@ func (s *FileSet) has(file string) bool {
 }
 
 // Equal reports whether s and o were parsed from identical entries.
-func (s *FileSet) Equal(o *FileSet) bool { return reflect.DeepEqual(s.source, o.source) }
+func (s *FileSet) Equal(o *FileSet) bool { return sameYAML(s.source, o.source) }
 
 // setYAML parses the sync key. Each list item is either PATH=FILE, or a mapping whose keys are
 // "files" and the flags of "strata config sync".
-func (s *FileSets) setYAML(n ast.Node) error {
-	items := []ast.Node{n}
-	switch n := n.(type) {
-	case *ast.NullNode:
-		items = nil
-	case *ast.SequenceNode:
-		items = n.Values
+func (s *FileSets) setYAML(n *document.Node) error {
+	items := []*document.Node{n}
+	if n.Kind == document.List || n.Kind == document.Null {
+		items = n.Items
 	}
 	var all FileSets
 	var errs confparse.Errors
 	for _, item := range items {
 		err := all.addYAML(item)
-		errs.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
+		errs.AddIf(err != nil, "line %d: %w", item.Line, err)
 	}
 	*s = all
 	return errs.Err()
 }
 
-func (s *FileSets) addYAML(n ast.Node) error {
-	var x FileSet
-	if err := yaml.NodeToValue(n, &x.source, yaml.UseOrderedMap()); err != nil {
-		return err
-	}
-	if text, ok := x.source.(string); ok {
-		return s.add(&x, []string{text})
-	}
-	entries, err := confparse.YAMLMapping(n)
-	if err != nil {
-		return err
+func (s *FileSets) addYAML(n *document.Node) error {
+	x := FileSet{source: n}
+	switch n.Kind {
+	case document.String:
+		return s.add(&x, []string{n.Text})
+	case document.List:
+		return document.ErrNotMapping
 	}
 	var files []string
 	keys := pflag.NewFlagSet("sync", pflag.ContinueOnError)
 	x.Register(keys)
 	keys.StringArrayVar(&files, "files", nil, "")
 	var errs confparse.Errors
-	for _, e := range entries {
-		errs.Add(setFromFile(e, keys))
+	for i, key := range n.Keys {
+		errs.Add(setFromFile(key, n.Items[i], keys))
 	}
 	if len(errs) == 0 && len(files) == 0 {
 		errs.Add(errors.New(
@@ -187,10 +178,10 @@ func (s *FileSets) addYAML(n ast.Node) error {
 }
 
 // yaml is the inverse of setYAML.
-func (s *FileSets) yaml() any {
-	all := []any{}
+func (s *FileSets) yaml() *document.Node {
+	all := &document.Node{Kind: document.List}
 	for i := range *s {
-		all = append(all, (*s)[i].source)
+		all.Items = append(all.Items, (*s)[i].source)
 	}
 	return all
 }

@@ -1,25 +1,25 @@
-package confparse
+package settings
 
 import (
 	"slices"
 	"testing"
 	"unicode/utf8"
 
-	"github.com/goccy/go-yaml/parser"
 	yamlv3 "go.yaml.in/yaml/v3"
 
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
 func TestOrdinaryTextIsFormattedWithoutQuotes(t *testing.T) {
 	for _, text := range []string{"one", "größer", "/a=b,c", "./a", "../a", "10.0.0.1:80", "a.b:80"} {
-		if got := FormatYAMLString(text); got != text {
-			t.Errorf("FormatYAMLString(%q) = %s, want no quotes", text, got)
+		if got := formatString(text); got != text {
+			t.Errorf("formatString(%q) = %s, want no quotes", text, got)
 		}
 	}
 }
 
-func FuzzFormatYAMLString(f *testing.F) {
+func FuzzFormatString(f *testing.F) {
 	for _, text := range []string{
 		"", "0640", "1e3", "12:30", ".inf", "~", "null", "No", "2001-01-02", "a:", "a #b", "- a", "? a",
 		"<<", " a ", "a\n", "a\r\n\tb", `"\'`, `a\`, `\n`, "\x00\a\x1b\x7f", "\u0085\u00a0\u2028\ufeff",
@@ -28,22 +28,18 @@ func FuzzFormatYAMLString(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		src := []byte("key: " + FormatYAMLString(text) + "\n")
+		src := []byte("key: " + formatString(text) + "\n")
 		if !utf8.ValidString(text) {
 			if textfile.CheckUTF8(src) == nil {
 				t.Errorf("%q is valid UTF-8, so it cannot mean %q", src, text)
 			}
 			return
 		}
-		file, err := parser.ParseBytes(src, 0)
-		if err != nil {
-			t.Fatalf("parse %q: %v", src, err)
-		}
-		entries, err := YAMLEntries(file.Docs[0])
+		entries, err := document.ParseEntries(src)
 		if err != nil || len(entries) != 1 {
 			t.Fatalf("%q has %d entries, error %v, want one", src, len(entries), err)
 		}
-		if got, _, err := YAMLScalars(entries[0].Value); !slices.Equal(got, []string{text}) {
+		if got, err := entries[0].Value.Texts(); !slices.Equal(got, []string{text}) {
 			t.Errorf("%q is read as %q, %v, want %q", src, got, err, text)
 		}
 		var other map[string]any

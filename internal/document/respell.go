@@ -1,0 +1,257 @@
+package document
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/lazyre"
+)
+
+// respell rewrites the spellings that operators' files contain, but that the YAML library rejects
+// or reads differently. It removes comments, and keeps everything else on its line.
+//
+//	Input                      Output
+//	{role:read}                {role: read}
+//	{path: /up?all, at: :80}   {path: "/up?all", at: ":80"}
+//	password: ,abc             password: ",abc"
+//	"a\/b"                     "a/b"
+//	tabs between tokens        spaces, or nothing in an indentation
+//	a value below its key      the value, indented
+//	&my.name, *my.name         &1, *1
+//
+// A custom tag, and an alias without an anchor, become an [escapedTag]. They are usually the start
+// of an unquoted password, and would otherwise be a syntax error of the whole file.
+//
+// Stored values are not respelled, because applications also read them with other parsers.
+func respell(text string) string {
+	r := respeller{rest: text, parent: -1, anchors: make(map[string]int)}
+	for r.rest != "" {
+		r.line()
+	}
+	return r.out.String()
+}
+
+// escapedTag is the prefix of the tags that respell creates. The original token follows it.
+const escapedTag = "!escaped:"
+
+// respeller splits YAML into tokens, but does not validate it. What it does not recognize, it
+// leaves for the library.
+type respeller struct {
+	rest    string
+	out     strings.Builder
+	anchors map[string]int // numbers the names, because the library allows few characters in them
+
+	parent int       // the column of the last key or dash
+	value  valueForm // of the value after that key or dash
+}
+
+// valueForm determines the meaning of the lines that follow a value.
+type valueForm int
+
+const (
+	missingValue valueForm = iota // the next line may have the value
+	plainValue                    // indented lines continue it, unless they are comments
+	blockValue                    // indented lines continue it
+	completeValue
+)
+
+var (
+	lineIndent    = lazyre.New(`^[ \t]*`)
+	restOfLine    = lazyre.New(`^.*\n?`)
+	lineMarkers   = lazyre.New(`^(?m:(---|[-?:])([ \t]+|$))*`)
+	documentEnd   = lazyre.New(`^\.\.\.(?m:[ \t]+|$)`)
+	keyColon      = lazyre.New(`^[ \t]*:(?m:[ \t]+|$)`)
+	spaceComment  = lazyre.New(`^[ \t]*(#.*)?`)
+	quotedScalar  = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
+	jsonEscape    = lazyre.New(`(?i)\\ud[89ab]\w\w\\ud[c-f]\w\w|\\.`)
+	coreTag       = lazyre.New(`^!![a-z]+$`)
+	blockProperty = lazyre.New(`^([&*][ \t]*[^\s#]|[!&*])\S*`)
+	flowProperty  = lazyre.New(`^(!<[^\s>]*>|[!&*][^\s,\]}]*)`)
+
+	// These match the end of a plain scalar.
+	blockEnd     = lazyre.New(`(?m)[ \t]*(:([ \t]|$)|[ \t]#|$)`)
+	flowKeyEnd   = lazyre.New(`(?m)[ \t]*(:([^/]|$)|[,}]|[ \t]#|$)`)
+	flowValueEnd = lazyre.New(`(?m)[ \t]*([,}]|[ \t]#|$)`)
+	flowItemEnd  = lazyre.New(`(?m)[ \t]*(:([ \t]|$)|[,\]]|[ \t]#|$)`)
+
+	// These match the plain scalars that the library needs in quotes.
+	blockUnsafe = lazyre.New(`^[,}]|^\?$|[\p{Cc}\x{2028}\x{2029}]`)
+	flowUnsafe  = lazyre.New(`^[:%]|[?\[\]{}\p{Cc}\x{2028}\x{2029}]|: `)
+)
+
+// take consumes and returns the match of a pattern that starts with "^".
+func (r *respeller) take(pattern func() *regexp.Regexp) string {
+	return r.takeBytes(len(pattern().FindString(r.rest)))
+}
+
+func (r *respeller) takeBytes(n int) (text string) {
+	text, r.rest = r.rest[:n], r.rest[n:]
+	return text
+}
+
+// at reports whether the next character is one of chars.
+func (r *respeller) at(chars string) bool {
+	return r.rest != "" && strings.IndexByte(chars, r.rest[0]) >= 0
+}
+
+// line rewrites a line outside brackets, and further ones if it opens a bracket or a quote.
+func (r *respeller) line() {
+	r.take(documentEnd) // the library would require "---" after it
+	indent := r.take(lineIndent)
+	spaces := strings.ReplaceAll(indent, "\t", "")
+	blank := r.rest == "" || r.at("#\n")
+	continues := r.value == blockValue || r.value == plainValue && !blank
+	if continues && len(spaces) > r.parent {
+		r.out.WriteString(indent + r.take(restOfLine))
+		return
+	}
+
+	if !blank {
+		if !strings.HasPrefix(indent, "\t") || r.parent < 0 { // the library explains other tabs
+			indent = spaces
+		}
+		r.out.WriteString(indent)
+		r.entry(len(indent))
+	}
+	r.take(spaceComment)
+	r.out.WriteString(r.take(restOfLine))
+}
+
+// entry rewrites the dashes, key and value of a line, which start at column.
+func (r *respeller) entry(column int) {
+	markers := r.take(lineMarkers)
+	r.out.WriteString(strings.ReplaceAll(markers, "\t", " "))
+	if markers != "" {
+		r.parent = column + len(strings.TrimRight(markers, " \t")) - 1
+	}
+	if strings.HasPrefix(markers, "---") {
+		r.parent = -1
+	}
+
+	text, form := r.blockNode()
+	if r.take(keyColon) != "" {
+		r.out.WriteString(text + ": ")
+		r.parent = column + len(markers)
+		text, form = r.blockNode()
+	} else if markers == "" && r.value == missingValue && column == r.parent {
+		text = " " + text
+	}
+	r.out.WriteString(text)
+	r.value = form
+}
+
+// blockNode consumes a key or a value outside brackets, and returns its new spelling.
+func (r *respeller) blockNode() (string, valueForm) {
+	text := r.properties(blockProperty)
+	switch {
+	case r.rest == "" || r.at("#\n"):
+		return text, missingValue
+	case r.at("[{"):
+		return text + r.flow(), completeValue
+	case r.at(`"'`):
+		return text + r.quoted(), completeValue
+	case r.at("|>"):
+		return text + r.plain(blockEnd, blockUnsafe), blockValue
+	case r.at("%") && r.parent >= 0: // otherwise a directive
+		return text + r.plain(blockEnd, flowUnsafe), plainValue
+	}
+	return text + r.plain(blockEnd, blockUnsafe), plainValue
+}
+
+// flow consumes a list or a mapping in brackets, and returns its new spelling.
+func (r *respeller) flow() string {
+	var out strings.Builder
+	var closer string    // the bracket that ends the innermost collection
+	var closers []string // the previous values of closer
+	var atKey bool
+	for r.rest != "" {
+		switch {
+		case r.at("[{"):
+			closers, atKey = append(closers, closer), r.at("{")
+			closer = "]"
+			if atKey {
+				closer = "}"
+			}
+			out.WriteString(r.takeBytes(1))
+		case r.at(closer):
+			out.WriteString(r.takeBytes(1))
+			closer, closers = closers[len(closers)-1], closers[:len(closers)-1]
+			if len(closers) == 0 {
+				return out.String()
+			}
+		case r.at(",\n"):
+			atKey = closer == "}" && (atKey || r.at(","))
+			out.WriteString(r.takeBytes(1))
+		case r.at(" \t#"):
+			r.take(spaceComment)
+			out.WriteString(" ")
+		case r.at(":") && (atKey || keyColon().MatchString(r.rest)):
+			out.WriteString(r.takeBytes(1) + " ")
+			atKey = false
+		case r.at("!&*"):
+			out.WriteString(r.properties(flowProperty))
+		case r.at(`"'`):
+			out.WriteString(r.quoted())
+		case atKey:
+			out.WriteString(r.plain(flowKeyEnd, flowUnsafe))
+		case closer == "}":
+			out.WriteString(r.plain(flowValueEnd, flowUnsafe))
+		default:
+			out.WriteString(r.plain(flowItemEnd, flowUnsafe))
+		}
+	}
+	return out.String()
+}
+
+// properties consumes any tags, anchors and aliases, and returns their new spelling.
+func (r *respeller) properties(pattern func() *regexp.Regexp) (text string) {
+	for r.at("!&*") {
+		token := r.take(pattern)
+		kind, name := token[:1], strings.TrimSpace(token[1:])
+		if kind == "&" && name != "" {
+			r.anchors[name] = cmp.Or(r.anchors[name], len(r.anchors)+1)
+		}
+		switch {
+		case kind != "!" && r.anchors[name] > 0:
+			token = fmt.Sprint(kind, r.anchors[name])
+		case !coreTag().MatchString(token):
+			token = escapedTag + url.QueryEscape(token)
+		}
+		text += token + " "
+		r.take(lineIndent)
+	}
+	return text
+}
+
+// plain consumes a scalar without quotes, and quotes it if it matches unsafe.
+func (r *respeller) plain(end, unsafe func() *regexp.Regexp) string {
+	text := r.takeBytes(end().FindStringIndex(r.rest)[0])
+	// YAML would keep a tab, which would change the passwords and paths that are in use.
+	text = strings.ReplaceAll(text, "\t", "")
+	if unsafe().MatchString(text) {
+		return strconv.Quote(text) // YAML has all of Go's escapes
+	}
+	return text
+}
+
+// quoted consumes a scalar in quotes, and replaces the escapes of JSON that the library lacks.
+func (r *respeller) quoted() string {
+	text := r.take(quotedScalar)
+	switch {
+	case text == "": // the quote is not closed
+		return r.takeBytes(len(r.rest))
+	case text[0] == '\'':
+		return text
+	}
+	return jsonEscape().ReplaceAllStringFunc(text, func(escape string) string {
+		if isPair := len(escape) > len(`\uffff`); isPair || escape == `\/` {
+			_ = json.Unmarshal([]byte(`"`+escape+`"`), &escape) // the library rejects an invalid one
+		}
+		return escape
+	})
+}
