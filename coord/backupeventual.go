@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -78,7 +79,7 @@ func (b *eventualBackup) describe(info *BackupInfo) {
 }
 
 // collectEventual returns this member's persistent znodes on the given routes.
-func (m *member) collectEventual(routes []routing.Route) *eventualBackup {
+func (m *member) collectEventual(routes []Route) *eventualBackup {
 	importer := m.eventual.Importer()
 	b := &eventualBackup{znodes: importer.Persistent()}
 	if estimateSavedSize(b.znodes) > maxEventualBytes {
@@ -87,7 +88,7 @@ func (m *member) collectEventual(routes []routing.Route) *eventualBackup {
 	}
 	stored := len(b.znodes)
 	b.znodes = slices.DeleteFunc(b.znodes, func(z eventual.Imported) bool {
-		return routing.Lookup(routes, z.Path).Tier != TierEventual
+		return clusterconf.Lookup(routes, z.Path).Tier != TierEventual
 	})
 	if hidden := stored - len(b.znodes); hidden > 0 {
 		b.omit("%d znodes that a route change has hidden in the eventual tier", hidden)
@@ -235,8 +236,8 @@ func (r *savedZnode) imported() *eventual.Imported {
 }
 
 // routes returns the routes at the time of the backup.
-func (s *backupScope) routes() []routing.Route {
-	return convertAll(s.Routes, func(r savedRoute) routing.Route {
-		return routing.Route{Prefix: r.Prefix, Tier: r.Tier}
+func (s *backupScope) routes() []Route {
+	return convertAll(s.Routes, func(r savedRoute) Route {
+		return Route{Prefix: r.Prefix, Tier: r.Tier}
 	})
 }

@@ -60,7 +60,7 @@ func (m *member) progress(ctx context.Context) (list []MemberProgress) {
 	leader, _ := m.strong.Leader()
 	for _, x := range all {
 		index, known := applied[x.Name]
-		list = append(list, MemberProgress{Member: Member(x.Member), Leads: x.Name == leader,
+		list = append(list, MemberProgress{Member: x.Member, Leads: x.Name == leader,
 			Applied: index, Known: known})
 	}
 	return list

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
@@ -32,12 +33,11 @@ func (m *member) restorePending(ctx context.Context, attachment []byte) error {
 func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error {
 	now := m.agreement.Current().Routes
 	saved := b.scope.routes()
-	replicated := func(tier string) bool { return tier == TierStrong || tier == TierReadonly }
-	prefixes := convertAll(slices.Concat(saved, now), func(r routing.Route) string { return r.Prefix })
+	prefixes := convertAll(slices.Concat(saved, now), func(r Route) string { return r.Prefix })
 	slices.Sort(prefixes)
 	for _, prefix := range slices.Compact(prefixes) {
-		from, to := routing.Lookup(saved, prefix).Tier, routing.Lookup(now, prefix).Tier
-		if routing.IsBuiltIn(from) && from != to && !replicated(to) {
+		from, to := clusterconf.Lookup(saved, prefix).Tier, clusterconf.Lookup(now, prefix).Tier
+		if routing.IsBuiltIn(from) && from != to && !clusterconf.IsReplicated(to) {
 			b.omit("%s, whose route has changed from %s to %s (change it back, and restore again)",
 				prefix, from, to)
 		}
@@ -47,8 +47,8 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 	for _, z := range b.znodes {
 		// A backup of release 0.4.0 has no routes, and can contain znodes that were hidden. Those
 		// must not replace the data that its tree has for their route.
-		route := routing.Lookup(now, z.Path)
-		if replicated(route.Tier) && (len(saved) > 0 || m.lacksReplicated(route.Prefix)) {
+		route := clusterconf.Lookup(now, z.Path)
+		if clusterconf.IsReplicated(route.Tier) && (len(saved) > 0 || m.lacksReplicated(route.Prefix)) {
 			moved = append(moved, z)
 		} else {
 			unmoved = append(unmoved, z)

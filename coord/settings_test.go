@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -116,7 +116,7 @@ func TestRestartKeepsStoredRoutes(t *testing.T) {
 	ready(t, n)
 	awaitSettings(t, n)
 	routes := n.member().agreement.Current().Routes
-	if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
+	if r := clusterconf.Lookup(routes, "/locks"); r.Tier != TierEventual {
 		t.Errorf("committed route of /locks = %v, want eventual", r)
 	}
 }
@@ -159,7 +159,7 @@ func testBootstrapWaitsForMatchingRoutes(t *testing.T, w *testNetwork) {
 			return n.Settings().Revision == 1
 		})
 		routes := n.member().agreement.Current().Routes
-		if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
+		if r := clusterconf.Lookup(routes, "/locks"); r.Tier != TierEventual {
 			t.Errorf("route of /locks at %s = %v, want eventual", n.Name(), r)
 		}
 	}

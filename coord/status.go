@@ -2,9 +2,12 @@ package coord
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -102,34 +105,28 @@ type Status struct {
 }
 
 // Kept counts the ephemeral znodes that are retained for a member that is down or unreachable.
-// Their sessions would have expired by now, unless the clients failed over to another member.
-type Kept struct {
-	Member string `json:"member"`
-	Znodes int    `json:"znodes"`
-	// Since is the time of the last contact with that member or, if there was none, the time when
-	// this member started.
-	Since time.Time `json:"since"`
-}
+// Their sessions would have expired by now, unless the clients failed over to another member. Its
+// fields are:
+//
+//   - Member string names that member.
+//   - Znodes int is the number of znodes.
+//   - Since time.Time is the time of the last contact with that member or, if there was none, the
+//     time when this member started.
+type Kept = eventual.Kept
 
-// Member describes a cluster member from another member's point of view.
-type Member struct {
-	Name    string `json:"name"`
-	Address string `json:"address"`
-	// Client is the member's ZooKeeper client address. It is empty if the member has none, or if
-	// gossip has not reported it yet.
-	Client string `json:"client,omitempty"`
-	Role   string `json:"role,omitempty"` // role in the Raft configuration, or empty if not in it
-	// State is the member's gossip state: alive, suspect, dead or left. It is empty if gossip has
-	// not reported the member yet.
-	State string `json:"state,omitempty"`
-	// Version is the member's Strata version, or empty if unknown. Newest is the highest feature
-	// level that its binary supports; see Upgrade.
-	Version string `json:"version,omitempty"`
-	Newest  int    `json:"newest_level"`
-	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is
-	// empty if the member has no certificate, or if gossip has not reported it yet.
-	TLS string `json:"tls,omitempty"`
-}
+// Member describes a cluster member from another member's point of view. Its fields are:
+//
+//   - Name, Address string identify the member.
+//   - Client string is its ZooKeeper client address. It is empty if the member has none, or if
+//     gossip has not reported it yet.
+//   - Role string is its role in the Raft configuration, or empty if it is not in it.
+//   - State string is its gossip state: alive, suspect, dead or left. It is empty if gossip has not
+//     reported the member yet.
+//   - Version string is its Strata version, or empty if unknown.
+//   - Newest int is the highest feature level that its binary supports; see [Upgrade].
+//   - TLS string is "required", or "optional" if the member also accepts peers without
+//     certificates. It is empty if it has no certificate, or if gossip has not reported it yet.
+type Member = membership.Member
 
 // SessionsStatus counts the sessions that this member hosts, including those whose clients are
 // disconnected.
@@ -207,17 +204,15 @@ func (m *member) status() Status {
 	if err := m.port.Certificates().ReloadErr(); err != nil {
 		s.Unfinished = append(s.Unfinished, err.Error())
 	}
-	s.Refusals, s.RefusalsTotal = m.reportRefusals()
+	s.Refusals, s.RefusalsTotal = m.refusals.Report()
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
-	for _, k := range m.eventual.Kept() {
-		s.Kept = append(s.Kept, Kept(k))
-	}
+	s.Kept = slices.Clone(m.eventual.Kept())
 	if err := m.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}
 	for _, x := range m.roster.Listed() {
-		s.Members = append(s.Members, Member(x.Member))
+		s.Members = append(s.Members, x.Member)
 	}
 	return s
 }

@@ -71,7 +71,7 @@ func newOutage(t *testing.T, relays int) *outage {
 }
 
 // memberOf returns the index of the member to which an agent or relay is connected.
-func (o *outage) memberOf(node int) int {
+func (o *outage) withoutClient(node int) int {
 	for i := range outageMembers {
 		if memberName(i) == o.Agent(node).Member() {
 			return i
@@ -120,7 +120,7 @@ func (o *outage) write(kind tiers.OpKind, path string, want error) {
 func (o *outage) fire(path string) {
 	o.t.Helper()
 	o.get(path, true, noWait)
-	member := o.memberOf(o.agent)
+	member := o.withoutClient(o.agent)
 	o.put(o.t, member, path+"-sibling", "")
 	synctest.Wait()
 	o.put(o.t, member, path, "new")
@@ -148,7 +148,7 @@ func TestCachedReadDoesNotWaitIfCacheHasSessionPosition(t *testing.T) {
 			}
 		},
 		"rejected write": func(o *outage) {
-			o.put(o.t, o.memberOf(o.agent), "/services/other/a", "new")
+			o.put(o.t, o.withoutClient(o.agent), "/services/other/a", "new")
 			o.write(tiers.OpCreate, instancePath, tiers.ErrNodeExists)
 		},
 	} {
@@ -197,7 +197,7 @@ func TestCacheThatLostBatchIsServedSoonAfterMembersFail(t *testing.T) {
 					continue
 				}
 				runOutage(t, fmt.Sprint(name, failed, path), func(o *outage) {
-					first := o.memberOf(o.agent)
+					first := o.withoutClient(o.agent)
 					o.fire(path)
 					for i := range failed {
 						fault.inject(o, (first+i)%outageMembers)
@@ -217,7 +217,7 @@ func TestCachedReadAfterUnansweredWriteIsServedSoonAfterMembersFail(t *testing.T
 					continue
 				}
 				runOutage(t, fmt.Sprint(name, failed, path), func(o *outage) {
-					first := o.memberOf(o.agent)
+					first := o.withoutClient(o.agent)
 					for i := range failed {
 						fault.inject(o, (first+i)%outageMembers)
 					}
@@ -286,7 +286,7 @@ func TestOfflineAgentAcceptsClientsImmediately(t *testing.T) {
 func TestCacheThatLostBatchIsNotServedDuringSuccessfulFailover(t *testing.T) {
 	for name, fault := range memberFaults {
 		runOutage(t, name, func(o *outage) {
-			member := o.memberOf(o.agent)
+			member := o.withoutClient(o.agent)
 			o.fire(settingPath)
 			fault.inject(o, member)
 			if got := o.get(settingPath, false, 10*time.Second); !bytes.Contains(got, []byte("new")) {
@@ -303,7 +303,7 @@ func TestWriteResultDoesNotWaitForPeriodicBatch(t *testing.T) {
 			o.t.Fatalf("add the watch: %v", err)
 		}
 		start := time.Now()
-		o.put(o.t, o.memberOf(o.agent), "/services/other/a", "new")
+		o.put(o.t, o.withoutClient(o.agent), "/services/other/a", "new")
 		o.write(tiers.OpCreate, instancePath, tiers.ErrNodeExists)
 		created := o.submit(tiers.OpCreate, "/services/api/b")
 		o.write(tiers.OpDelete, "/services/api/b", nil)
@@ -342,12 +342,12 @@ func TestAgentLeavesRelayFeedFromOtherMember(t *testing.T) {
 			t.Fatalf("open a session at the relay: %v", err)
 		}
 		<-time.After(time.Second)
-		resume := o.Pause(o.memberOf(relay))
+		resume := o.Pause(o.withoutClient(relay))
 		o.Agent(relay).Tier().Follow(t.Context(), tiers.Query{Path: "/strong"}, nil)
 		<-time.After(1800 * time.Millisecond)
 		resume()
 		<-time.After(time.Second)
-		own, other := o.memberOf(o.agent), o.memberOf(relay)
+		own, other := o.withoutClient(o.agent), o.withoutClient(relay)
 		if own == other {
 			t.Fatalf("the relay and the agent both use member %d, want different ones", own)
 		}
@@ -366,7 +366,7 @@ func TestAgentLeavesRelayFeedFromOtherMember(t *testing.T) {
 		}
 		o.put(t, own, "/services/api/b", "")
 		<-time.After(3 * time.Second)
-		if a, r := o.memberOf(o.agent), o.memberOf(relay); a != own || r != other {
+		if a, r := o.withoutClient(o.agent), o.withoutClient(relay); a != own || r != other {
 			t.Fatalf("members of the agent and the relay = %d and %d, want %d and %d", a, r, own, other)
 		}
 		// The cache holds back the relay's batches, so only a feed from the member can supply b.

@@ -84,7 +84,7 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 	}
 	for _, m := range ms {
 		x := admin.MemberStatus{
-			Member: memberOf(m.Member), Leader: m.Leads, Quarantined: quarantined[m.Name],
+			Member: withoutClient(m.Member), Leader: m.Leads, Quarantined: quarantined[m.Name],
 		}
 		if m.Known {
 			behind := last - m.Applied
@@ -115,7 +115,7 @@ func (v *memberBackend) quarantinedMembers(node *coord.Node) map[string]bool {
 }
 
 // verify implements GET /v1/verify.
-func (v *memberBackend) verify(ctx context.Context, maxPaths int) (*admin.Comparison, error) {
+func (v *memberBackend) verify(ctx context.Context, maxPaths int) (*divergence.Report, error) {
 	node, err := v.opened()
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // changeRoutes implements POST /v1/routes.
@@ -21,18 +21,18 @@ func (v *memberBackend) changeRoutes(
 	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry,
 		DiscardHidden: c.DiscardHidden}
 	for _, spec := range c.Set {
-		r, err := api.ParseRoute(spec)
+		r, err := clusterconf.ParseRoute(spec)
 		if err != nil {
 			return a, fmt.Errorf("%q: %w", spec, err)
 		}
-		change.Set = append(change.Set, coord.Route(r))
+		change.Set = append(change.Set, r)
 	}
 	plan, err := node.ChangeRoutes(ctx, change)
 	if err != nil {
 		return a, err
 	}
 
-	a.Routes = adminRoutes(plan.Routes)
+	a.Routes = plan.Routes
 	if !c.Dry {
 		a.Since = new(node.Settings().Since)
 		if v.srv.nonVoter() != nil {
@@ -51,31 +51,9 @@ func (v *memberBackend) changeRoutes(
 	}
 
 	if m := plan.Move; m != nil {
-		a.Move = &admin.MovePlan{
-			Znodes: m.Znodes, Ephemerals: m.Ephemerals, Sessions: m.Sessions, Bytes: m.Bytes,
-			Discarded: m.Discarded, Obstacles: append([]string{}, m.Obstacles...),
-			Clients: []admin.AffectedClient{}, Gaps: append([]string{}, m.Gaps...),
-			DisabledRules: m.DisabledRules,
-		}
-		for _, c := range m.Clients {
-			a.Move.Clients = append(a.Move.Clients, admin.AffectedClient(c))
-		}
+		m.Obstacles, m.Gaps = append([]string{}, m.Obstacles...), append([]string{}, m.Gaps...)
+		m.Clients = append([]coord.AffectedClient{}, m.Clients...)
+		a.Move = m
 	}
 	return a, nil
-}
-
-// adminRoutes converts routes for the admin API.
-func adminRoutes(from []coord.Route) (routes []admin.Route) {
-	for _, r := range from {
-		t := admin.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History,
-			AllowLocks: r.AllowLocks}
-		if r.MaxStaleness > 0 {
-			t.MaxStaleness = r.MaxStaleness.String()
-		}
-		if r.HistoryAge > 0 {
-			t.HistoryAge = r.HistoryAge.String()
-		}
-		routes = append(routes, t)
-	}
-	return routes
 }

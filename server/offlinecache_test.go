@@ -127,7 +127,7 @@ func TestNewAgentReadsRelayCacheWhileOnlyRestartedMemberRuns(t *testing.T) {
 func TestCacheServesReadsThatLaggingSurvivorRejects(t *testing.T) {
 	t.Parallel()
 	runOutage(t, "after a strong write", func(o *outage) {
-		survivor := (o.memberOf(o.agent) + 1) % outageMembers
+		survivor := (o.withoutClient(o.agent) + 1) % outageMembers
 		o.net.Freeze(o.Host(survivor))
 		<-time.After(5 * time.Second)
 		for member := range outageMembers {
@@ -138,7 +138,7 @@ func TestCacheServesReadsThatLaggingSurvivorRejects(t *testing.T) {
 		o.kill((survivor + 2) % outageMembers)
 		o.net.Thaw(o.Host(survivor))
 		<-time.After(pastFailover)
-		if got := o.memberOf(o.agent); got != survivor {
+		if got := o.withoutClient(o.agent); got != survivor {
 			o.t.Fatalf("the agent uses member %d, want %d", got, survivor)
 		}
 

@@ -58,7 +58,7 @@ func TestOfflineAgentReportsNoFalseEventAfterLoweringZxid(t *testing.T) {
 	t.Parallel()
 	runOutage(t, "readonly", func(o *outage) {
 		const removedPath = settingDir + "/removed"
-		member := o.memberOf(o.agent)
+		member := o.withoutClient(o.agent)
 		o.put(o.t, member, removedPath, "")
 		<-time.After(time.Second)
 		o.outrunCache()
@@ -135,7 +135,7 @@ func TestAgentReportsNoFalseDeletionFromLaggingSurvivor(t *testing.T) {
 }
 
 func testLaggingSurvivor(o *outage, path string) {
-	member := o.memberOf(o.agent)
+	member := o.withoutClient(o.agent)
 	survivor := (member + 1) % outageMembers
 	o.net.Freeze(o.Host(survivor)) // so that it is not the leader
 	<-time.After(5 * time.Second)
@@ -151,7 +151,7 @@ func testLaggingSurvivor(o *outage, path string) {
 	o.kill((survivor + 1) % outageMembers)
 	o.kill((survivor + 2) % outageMembers)
 	<-time.After(pastFailover)
-	if got := o.memberOf(o.agent); got != survivor {
+	if got := o.withoutClient(o.agent); got != survivor {
 		o.t.Fatalf("the agent uses member %d, want %d", got, survivor)
 	}
 	after := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, settingPath), jute.CodeOK)

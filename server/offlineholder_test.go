@@ -31,7 +31,7 @@ const (
 // outrunCache changes settingPath and creates addedPath. A feed pauses after each update, so these
 // changes do not reach the agent's cache for another millisecond.
 func (o *outage) outrunCache() {
-	member := o.memberOf(o.agent)
+	member := o.withoutClient(o.agent)
 	o.put(o.t, member, settingPath+"-sibling", "")
 	synctest.Wait()
 	o.put(o.t, member, settingPath, "new")
@@ -230,7 +230,7 @@ func TestHolderReadsItsEventualWriteAtOfflineAgent(t *testing.T) {
 	t.Parallel()
 	runOutage(t, "Go", func(o *outage) {
 		held, a := o.acquire(func() {}), o.Agent(o.agent)
-		o.put(o.t, o.memberOf(o.agent), instancePath+"-sibling", "")
+		o.put(o.t, o.withoutClient(o.agent), instancePath+"-sibling", "")
 		synctest.Wait()
 		// If the cache has any watch, the result waits for the feed, so the members fail first.
 		written := make(chan error)

@@ -37,10 +37,10 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	isMember := cfg.Role != coord.Agent && cfg.Role != coord.Auto
 	self := admin.Status{
 		Member: cfg.Name, Role: string(cmp.Or(cfg.Role, coord.Voter)), Address: cfg.Bind,
-		Routes: adminRoutes(cfg.InitialRoutes),
+		Routes: slices.Clone(cfg.InitialRoutes),
 	}
 	if len(cfg.Routes) > 0 {
-		self.Routes = adminRoutes(cfg.Routes)
+		self.Routes = slices.Clone(cfg.Routes)
 	}
 	if err := s.startEarlyListeners(&self, !isMember, cfg.Join, factsOfConfig(&cfg)); err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/configprom"
 	"github.com/strata-coord/strata/coord/data"
@@ -22,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
@@ -167,8 +169,8 @@ func renderMetrics(t *testing.T) string {
 	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil), Ready: true,
 		StopDelay:    "member one is unavailable",
 		MemoryBudget: &admin.MemoryBudget{Budget: 1},
-		Refusals:     []admin.Refusal{{Directory: "/services/app", Operation: "lock"}},
-		Checksum:     &admin.ChecksumStatus{State: "ok"}},
+		Refusals:     []coord.Refusal{{Directory: "/services/app", Operation: "lock"}},
+		Checksum:     &divergence.Status{State: "ok"}},
 		&admin.Disk{Reserve: 1, Histogram: new(admin.Histogram)}))
 	member = slices.DeleteFunc(member, func(row string) bool { return slices.Contains(common, row) })
 	member = append(member, allMetricRows(t,

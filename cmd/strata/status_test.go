@@ -9,16 +9,17 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
 func TestStatusWithoutQuorumListsUnavailableRoutes(t *testing.T) {
 	status := admin.Status{Member: "one", Role: "voter", Ready: true, ReadOnly: true,
-		Routes: []admin.Route{{Prefix: "/", Tier: "strong"},
+		Routes: []coord.Route{{Prefix: "/", Tier: "strong"},
 			{Prefix: "/services", Tier: "eventual"}},
-		EventualKept: []admin.Kept{{Member: "two", Znodes: 12, Since: time.Now()},
+		EventualKept: []coord.Kept{{Member: "two", Znodes: 12, Since: time.Now()},
 			{Member: "three", Znodes: 3}},
-		Writes: admin.Writes{Waiting: 62},
+		Writes: coord.WritesStatus{Waiting: 62},
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var response any = status

@@ -18,7 +18,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -160,7 +160,7 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		"metadata (the zxid")
 	expectOutput(t, "verify --limit 1 --admin "+twoAdmin, 3, "only the first 1 are listed")
 	expectOutput(t, "verify --limit 0 --admin "+twoAdmin, 1, "--limit 0")
-	var report admin.Comparison
+	var report divergence.Report
 	out := expectOutput(t, "verify -o json --admin "+one.addrs["admin"], 3)
 	if err := json.Unmarshal([]byte(out), &report); err != nil ||
 		report.Paths[0].Path != "/lost\u202e" {

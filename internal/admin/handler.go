@@ -13,7 +13,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
@@ -31,7 +33,7 @@ type Config struct {
 	// callback blocks before it has ever returned a result.
 	Self Status
 	// Hangs returns the member's stalled operations, and must not block on them. It may be nil.
-	Hangs func() []Hang
+	Hangs func() []coord.Hang
 	// Disk returns the state of the member's disk, or nil if that is unknown. It may be nil.
 	Disk func() *Disk
 	// Log provides the recent log messages for /v1/debug. It may be nil.
@@ -77,7 +79,7 @@ type Config struct {
 	Members      func(context.Context) ([]MemberStatus, error)
 	ChangeMember ChangeMember
 	// Verify implements GET /v1/verify, which compares the members' replicas.
-	Verify func(ctx context.Context, maxPaths int) (*Comparison, error)
+	Verify func(ctx context.Context, maxPaths int) (*divergence.Report, error)
 	// Leave implements POST /v1/leave.
 	Leave Leave
 	// PrepareStop implements POST /v1/prepare-stop; see coord.Node.PrepareStop.
@@ -186,7 +188,7 @@ func (c *Config) complete() {
 		}
 	}
 	if c.Hangs == nil {
-		c.Hangs = func() []Hang { return nil }
+		c.Hangs = func() []coord.Hang { return nil }
 	}
 	if c.Disk == nil {
 		c.Disk = func() *Disk { return nil }
@@ -319,10 +321,7 @@ func (h handler) status(w http.ResponseWriter, r *http.Request) {
 		s.redact(time.Now())
 	}
 	if s.Members == nil {
-		s.Members = []Member{}
-	}
-	if s.Routes == nil {
-		s.Routes = []Route{}
+		s.Members = []coord.Member{}
 	}
 	httpjson.WriteIndented(w, s)
 }

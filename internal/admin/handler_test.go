@@ -8,7 +8,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
@@ -18,14 +20,14 @@ func leaderStatus() admin.Status {
 		Member: "one", Version: "test", Role: "voter", Address: "127.0.0.1:7400", Ready: true,
 		RaftState: "leader", Leader: "one", LeaderAddress: "127.0.0.1:7400",
 		Term: 3, CommitIndex: 41, AppliedIndex: 40, Zxid: "0x1c", StalenessMS: &stale,
-		Members: []admin.Member{{Name: "one", Address: "127.0.0.1:7400", Role: "voter",
+		Members: []coord.Member{{Name: "one", Address: "127.0.0.1:7400", Role: "voter",
 			State: "alive"}, {Name: "two", State: "dead"}, {Name: "three"}},
-		Routes: []admin.Route{{Prefix: "/", Tier: "strong"},
-			{Prefix: "/config", Tier: "readonly", MaxStaleness: "30s"}},
+		Routes: []coord.Route{{Prefix: "/", Tier: "strong"},
+			{Prefix: "/config", Tier: "readonly", MaxStaleness: 30 * time.Second}},
 		Connections: 5, Agents: 3, Sessions: 6, Watches: 7, Outstanding: 8, Znodes: 9,
 		Ephemerals: 4,
 		DataBytes:  1000, UptimeMS: 1500,
-		EventualKept: []admin.Kept{{Member: "three", Znodes: 2}, {Member: "two", Znodes: 3}},
+		EventualKept: []coord.Kept{{Member: "three", Znodes: 2}, {Member: "two", Znodes: 3}},
 	}
 }
 

@@ -6,17 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin/stacks"
 )
-
-// Hang describes an operation in a member that has stopped making progress.
-type Hang struct {
-	What string        // a description, such as "a write to the log hangs"
-	For  time.Duration // how long the operation has been stalled
-	// In is the blocked function as it appears in stack traces, such as "strong.(*fsm).ApplyBatch".
-	// It is empty if the operation is waiting for the operating system.
-	In string
-}
 
 // monitor reads the member's state with timeouts, so that probes and diagnostics keep working while
 // the member is stalled.
@@ -29,7 +21,7 @@ type monitor struct {
 	discovery timedCall[error]
 	quorum    timedCall[error]
 	reads     timedCall[error]
-	hangs     timedCall[[]Hang]
+	hangs     timedCall[[]coord.Hang]
 	traffic   timedCall[Traffic]
 	disk      timedCall[*Disk]
 

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
@@ -37,11 +38,11 @@ func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 			Status:  func() admin.Status { blockIfStalled(); return leaderStatus() },
 			Ready:   func() error { blockIfStalled(); return nil },
 			Traffic: func() admin.Traffic { blockIfStalled(); return admin.Traffic{Received: 5} },
-			Hangs: func() []admin.Hang {
+			Hangs: func() []coord.Hang {
 				if hangs.Load() == nil {
 					return nil
 				}
-				return []admin.Hang{{What: "the tree is locked", For: 3 * time.Second,
+				return []coord.Hang{{What: "the tree is locked", For: 3 * time.Second,
 					In: "admin_test.TestDiagnosticsRespondWhileMemberIsStalled.func1.1"}}
 			},
 			Disk:     func() *admin.Disk { blockIfStalled(); return &admin.Disk{Dir: "/data"} },

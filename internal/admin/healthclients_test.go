@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
@@ -41,13 +42,13 @@ func TestExpiringClientCertificatesCauseWarningsAndMetrics(t *testing.T) {
 }
 
 func TestStatusHasNotesForConsole(t *testing.T) {
-	status := admin.Status{Members: []admin.Member{{Name: "one", TLS: "required"}}}
+	status := admin.Status{Members: []coord.Member{{Name: "one", TLS: "required"}}}
 	if got := statusOf(t, status).Notes; len(got) != 0 {
 		t.Errorf("notes of a healthy member = %q, want none", got)
 	}
-	status.Members = append(status.Members, admin.Member{Name: "two"})
+	status.Members = append(status.Members, coord.Member{Name: "two"})
 	status.Migration, status.Writes.Waiting = "reversible", 4
-	status.EventualKept = []admin.Kept{{Member: "two", Znodes: 3}}
+	status.EventualKept = []coord.Kept{{Member: "two", Znodes: 3}}
 	got := strings.Join(statusOf(t, status).Notes, "\n")
 	for _, want := range []string{
 		"migration is reversible", "4 writes are queued", "not enabled on two", "3 ephemeral znodes of two",

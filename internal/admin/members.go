@@ -4,13 +4,14 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 // MemberStatus is an element of the response of GET /v1/members. Fields may be added.
 type MemberStatus struct {
-	Member
-	Leader bool `json:"leader"`
+	coord.Member      // without its client address
+	Leader       bool `json:"leader"`
 	// Behind is the number of log entries by which the member lags the most up-to-date member. It
 	// is nil if the member did not respond.
 	Behind *uint64 `json:"behind"`

@@ -6,6 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 // A metric is an unlabeled series whose value is computed from a status sample.
@@ -216,7 +218,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 
 // countMembers counts members by liveness state. The standard states are always present, so that
 // alerts on them always have a series to evaluate.
-func countMembers(members []Member) map[string]float64 {
+func countMembers(members []coord.Member) map[string]float64 {
 	n := map[string]float64{"alive": 0, "suspect": 0, "dead": 0, "left": 0}
 	for _, m := range members {
 		state := m.State

@@ -5,21 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/routelabel"
 )
-
-// Refusal counts the writes of one kind that an eventual route has refused in one directory, at any
-// member. It is reported for an hour after the last write, or until the route changes.
-type Refusal struct {
-	Directory string `json:"directory"` // the prefix that needs a strong route
-	Operation string `json:"operation"` // such as "lock", "multi" or "conditional setData"
-	// Tolerated marks locks and queues that were accepted only because the cluster had one member.
-	Tolerated bool      `json:"tolerated"`
-	Clients   []string  `json:"clients"` // up to three of the clients
-	Requests  int64     `json:"requests"`
-	Last      time.Time `json:"last"`
-	Remedy    string    `json:"remedy"` // the shell command that moves Directory
-}
 
 // refusalsByRoute sums the refused requests in s by route prefix and operation.
 func refusalsByRoute(s *Status) map[[2]string]int64 {
@@ -38,7 +26,7 @@ func refusalsByRoute(s *Status) map[[2]string]int64 {
 
 // refusalWarnings returns one entry of Status.Warnings for each directory. The refusals must be
 // sorted by directory. The command comes last, so that it is easy to copy.
-func refusalWarnings(refusals []Refusal, now time.Time) (lines []string) {
+func refusalWarnings(refusals []coord.Refusal, now time.Time) (lines []string) {
 	var parts []string
 	for i, r := range refusals {
 		requests := fmt.Sprintf("%s requests from %s (%d in total, last %v ago)", r.Operation,

@@ -6,15 +6,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 func TestRefusalsYieldOneCommandPerDirectory(t *testing.T) {
 	now := time.Now()
-	refusal := func(directory, operation string) Refusal {
-		return Refusal{Directory: directory, Operation: operation, Clients: []string{"web"},
+	refusal := func(directory, operation string) coord.Refusal {
+		return coord.Refusal{Directory: directory, Operation: operation, Clients: []string{"web"},
 			Requests: 2, Last: now, Remedy: "move " + directory}
 	}
-	s := Status{Refusals: []Refusal{refusal("/a", "lock"), refusal("/a", "multi"), refusal("/b", "lock")}}
+	s := Status{Refusals: []coord.Refusal{refusal("/a", "lock"), refusal("/a", "multi"), refusal("/b", "lock")}}
 	const requests = " requests from web (2 in total, last 0s ago); "
 	want := []string{
 		"the eventual route of /a refused lock" + requests + "refused multi" + requests + "a move briefly disconnects all ZooKeeper clients, and refused ones may need a restart; run: move /a",
@@ -27,7 +29,7 @@ func TestRefusalsYieldOneCommandPerDirectory(t *testing.T) {
 
 func TestRedactedStatusReportsProblemsWithoutTheirPaths(t *testing.T) {
 	files := []File{{File: "a", From: "/secret", Problem: "read /secret"}, {File: "b", From: "/secret"}}
-	s := Status{Lagging: true, Files: files, Refusals: []Refusal{{Directory: "/services/secret"}}}
+	s := Status{Lagging: true, Files: files, Refusals: []coord.Refusal{{Directory: "/services/secret"}}}
 	s.Warnings = s.warnings(time.Now())
 	s.redact(time.Now())
 
@@ -43,7 +45,7 @@ func TestRedactedStatusReportsProblemsWithoutTheirPaths(t *testing.T) {
 }
 
 func TestMetricsSumRefusalsByRoute(t *testing.T) {
-	got := refusalsByRoute(&Status{Routes: []Route{{Prefix: "/"}, {Prefix: "/services"}}, Refusals: []Refusal{
+	got := refusalsByRoute(&Status{Routes: []coord.Route{{Prefix: "/"}, {Prefix: "/services"}}, Refusals: []coord.Refusal{
 		{Directory: "/services/a", Operation: "multi", Requests: 1},
 		{Directory: "/services/b", Operation: "multi", Requests: 2},
 		{Directory: "/services/b", Operation: "lock", Requests: 4, Tolerated: true},

@@ -4,13 +4,15 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // RoutesAnswer is the response of /v1/routes. Fields may be added.
 type RoutesAnswer struct {
-	Routes []Route `json:"routes"` // the current routes, or the proposed ones in a dry run
+	Routes clusterconf.Routes `json:"routes"` // the current routes, or the proposed ones in a dry run
 	// Since is when the cluster adopted these routes. It is nil in a dry run, or if the cluster has
 	// not committed any routes yet.
 	Since *time.Time `json:"since"`
@@ -19,38 +21,7 @@ type RoutesAnswer struct {
 	Effects []RouteEffect `json:"effects,omitempty"`
 	// Move is set if the change carries existing znodes over to their new tier. Otherwise they
 	// stay in their previous tier, where clients can no longer see them.
-	Move *MovePlan `json:"move,omitempty"`
-}
-
-// MovePlan describes the znodes that a route change moves to another tier.
-type MovePlan struct {
-	Znodes     int `json:"znodes"`
-	Ephemerals int `json:"ephemerals"` // how many of the znodes are ephemeral
-	Sessions   int `json:"sessions"`   // the number of sessions that own them
-	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
-	Discarded  int `json:"discarded"`  // hidden znodes in the destination; see RouteChange
-	// Obstacles lists the reasons why the move would be refused.
-	Obstacles []string `json:"obstacles"`
-	// Clients lists the clients that recently sent requests to these paths that depend on the
-	// strong tier's guarantees. Gaps explains why that list may be incomplete.
-	Clients []AffectedClient `json:"clients"`
-	Gaps    []string         `json:"gaps"`
-	// DisabledRules lists the prefixes of the validation rules that stop applying to the moved
-	// paths, because the eventual tier enforces none. The rules still apply to their other paths.
-	DisabledRules []string `json:"disabled_rules,omitempty"`
-}
-
-// AffectedClient describes a client that may break if its paths move to the eventual tier. It
-// summarizes the client's requests of one kind: either an operation that the eventual tier rejects,
-// or sequential creates, which that tier does not order across members.
-type AffectedClient struct {
-	Client    string    `json:"client,omitempty"` // the IP address of the client or of its agent
-	Identity  string    `json:"identity,omitempty"`
-	Tag       string    `json:"tag,omitempty"`
-	Operation string    `json:"operation"` // for example, "multi" or "conditional setData"
-	Path      string    `json:"path"`      // the closest common ancestor of the requests' paths
-	Requests  int64     `json:"requests"`  // estimated from a sample
-	Last      time.Time `json:"last"`      // the time of the last recorded request
+	Move *coord.MovePlan `json:"move,omitempty"`
 }
 
 // RouteEffect describes how a route change affects the paths under a prefix, excluding those that a
@@ -86,7 +57,7 @@ func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	httpjson.WriteIndented(w,
-		RoutesAnswer{Routes: append([]Route{}, s.Routes...), Since: s.RoutesSince})
+		RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince})
 }
 
 // changeRoutes serves POST /v1/routes, which requires the header "Strata-Confirm: routes". A

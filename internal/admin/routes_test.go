@@ -7,13 +7,15 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 func TestRouteChangesRequireConfirmationExceptInDryRun(t *testing.T) {
 	var changes []RouteChange
 	changeErr := error(nil)
 	h, err := Handler(Config{
-		Status: func() Status { return Status{Routes: []Route{{Prefix: "/", Tier: "strong"}}} },
+		Status: func() Status { return Status{Routes: []coord.Route{{Prefix: "/", Tier: "strong"}}} },
 		ChangeRoutes: func(_ context.Context, c RouteChange) (RoutesAnswer, error) {
 			changes = append(changes, c)
 			return RoutesAnswer{Effects: []RouteEffect{{Prefix: "/x", Hidden: 3}}}, changeErr

@@ -1,6 +1,12 @@
 package admin
 
-import "time"
+import (
+	"time"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/clusterconf"
+)
 
 // RoleAgent is the value of Status.Role for a process that uses a cluster without being a member.
 const RoleAgent = "agent"
@@ -66,7 +72,7 @@ type Status struct {
 	Migration string `json:"migration,omitempty"`
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on agents.
-	Checksum *ChecksumStatus `json:"checksum,omitempty"`
+	Checksum *divergence.Status `json:"checksum,omitempty"`
 	// Warnings describe replicas that differ, this member's lag or overload, unavailable voters, a
 	// nearly full memory budget, refused writes and expiring certificates, including those of
 	// connected clients. They also repeat Unfinished and FailingRegistrations. The handler derives
@@ -100,13 +106,13 @@ type Status struct {
 	// serves from the readonly tier. It is nil if the age is unknown.
 	StalenessMS *int64 `json:"staleness_ms"`
 
-	Upgrade *Upgrade `json:"upgrade,omitempty"` // nil until the data directory is open
-	Members []Member `json:"members"`
+	Upgrade *Upgrade       `json:"upgrade,omitempty"` // nil until the data directory is open
+	Members []coord.Member `json:"members"`           // without their client addresses
 	// ClusterAddresses lists the addresses through which an agent knows that its cluster can be
 	// reached: those in its configuration, those that members have reported, and its own if it is a
 	// relay. It is available even while the cluster is down.
-	ClusterAddresses []string `json:"cluster_addresses,omitempty"`
-	Routes           []Route  `json:"routes"` // the cluster's routes
+	ClusterAddresses []string           `json:"cluster_addresses,omitempty"`
+	Routes           clusterconf.Routes `json:"routes"` // the cluster's routes
 	// RoutesSince is when the cluster adopted Routes. It is nil if the cluster has not committed
 	// any routes yet, in which case Routes are the locally configured ones.
 	RoutesSince *time.Time `json:"routes_since"`
@@ -117,7 +123,7 @@ type Status struct {
 	Watches     int `json:"watches"`     // watches set by clients of this member
 	Outstanding int `json:"outstanding"` // requests awaiting a response
 	// Writes counts the writes that backpressure has delayed or rejected at this member.
-	Writes Writes `json:"writes"`
+	Writes coord.WritesStatus `json:"writes"`
 	// Throttled counts the subtree reads and handshakes that waited or were refused.
 	Throttled []ThrottledWork `json:"throttled,omitempty"`
 
@@ -134,11 +140,11 @@ type Status struct {
 	EventualTombstones int   `json:"eventual_tombstones"`
 	// EventualKept counts, per unreachable member, the ephemeral znodes that are retained because
 	// no quorum can confirm that their sessions have expired. EventualEphemerals includes them.
-	EventualKept []Kept `json:"eventual_kept,omitempty"`
+	EventualKept []coord.Kept `json:"eventual_kept,omitempty"`
 	// Refusals lists the writes that eventual routes have recently refused at any member, sorted by
 	// directory. RefusalsTotal counts those of this member since it started.
-	Refusals      []Refusal `json:"refusals,omitempty"`
-	RefusalsTotal int64     `json:"refusals_total,omitempty"`
+	Refusals      []coord.Refusal `json:"refusals,omitempty"`
+	RefusalsTotal int64           `json:"refusals_total,omitempty"`
 
 	// Files lists the local files that file sync keeps up to date.
 	Files []File `json:"files,omitempty"`
@@ -147,12 +153,6 @@ type Status struct {
 	FailingRegistrations []FailingRegistration `json:"failing_registrations,omitempty"`
 
 	UptimeMS int64 `json:"uptime_ms"`
-}
-
-// Writes counts the writes that a member delays or rejects because the cluster is overloaded.
-type Writes struct {
-	Waiting int   `json:"waiting"`
-	Refused int64 `json:"refused"` // total writes rejected with a retry delay
 }
 
 // File is the status of a local file that file sync keeps up to date.
@@ -170,44 +170,6 @@ type FailingRegistration struct {
 	Service string `json:"service"` // the path of the service
 	ID      string `json:"id"`
 	Reason  string `json:"reason"` // the last error, which may quote the output of a health check
-}
-
-// Kept counts the ephemeral znodes of a down or unreachable member that remain visible, because no
-// quorum can confirm that their sessions have expired.
-type Kept struct {
-	Member string `json:"member"`
-	Znodes int    `json:"znodes"`
-	// Since is the time of the last contact with that member, or this member's start time if there
-	// has been none.
-	Since time.Time `json:"since"`
-}
-
-// Member describes a cluster member as seen by the member that reports the status.
-type Member struct {
-	Name    string `json:"name"`
-	Address string `json:"address"`
-	// Role is "voter" or "replica", or empty if the member is not in the Raft configuration.
-	Role string `json:"role,omitempty"`
-	// State is "alive", "suspect", "dead" or "left", or empty if gossip has not seen the member.
-	State   string `json:"state,omitempty"`
-	Version string `json:"version,omitempty"` // the member's Strata version, if known
-	// Newest is the highest feature level (version of the cluster's feature set) that the member
-	// supports. See [Upgrade].
-	Newest int `json:"newest_level"`
-	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is
-	// empty if the member has no certificate or gossip has not seen it.
-	TLS string `json:"tls,omitempty"`
-}
-
-// Route assigns a path prefix to a consistency tier.
-type Route struct {
-	Prefix string `json:"prefix"`
-	Tier   string `json:"tier"`
-	// staleness bound of a readonly route, if any
-	MaxStaleness string `json:"max_staleness,omitempty"`
-	History      int    `json:"history,omitempty"`     // previous versions retained per znode
-	HistoryAge   string `json:"history_age,omitempty"` // retention time; empty means unlimited
-	AllowLocks   bool   `json:"allow_locks,omitempty"` // an eventual route accepts lock znodes
 }
 
 // Traffic holds the counters of the ZooKeeper listener since startup.

@@ -10,14 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
-// ChecksumStatus reports whether a member's replica matches those of the other members. It is the
-// same type as ChecksumStatus in the package tiers/strong, which describes its fields.
-type ChecksumStatus = divergence.Status
-
-// Comparison is the response of GET /v1/verify. It is the same type as Comparison in the package
-// tiers/strong, which describes its fields.
-type Comparison = divergence.Report
-
 // Quarantined reports whether the member that s describes is quarantined.
 func (s *Status) Quarantined() bool {
 	return s.Checksum != nil && s.Checksum.State == divergence.Diverged
@@ -47,7 +39,7 @@ func (h handler) verify(w http.ResponseWriter, r *http.Request) {
 }
 
 // checksumWarnings returns the entries of Status.Warnings for differences between replicas.
-func checksumWarnings(c *ChecksumStatus) (lines []string) {
+func checksumWarnings(c *divergence.Status) (lines []string) {
 	differing := strings.Join(c.Differing, ", ")
 	switch {
 	case c.State == divergence.Diverged:

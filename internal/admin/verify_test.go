@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/api/divergence"
 )
 
 func TestVerifyEndpointValidatesLimitParameter(t *testing.T) {
 	s := serve(t, admin.Config{Status: leaderStatus,
-		Verify: func(_ context.Context, maxPaths int) (*admin.Comparison, error) {
-			return &admin.Comparison{TotalPaths: maxPaths}, nil
+		Verify: func(_ context.Context, maxPaths int) (*divergence.Report, error) {
+			return &divergence.Report{TotalPaths: maxPaths}, nil
 		}})
 	for query, want := range map[string]string{
 		"": `"total_paths": 100`, "?limit=7": `"total_paths": 7`,
@@ -27,7 +28,7 @@ func TestVerifyEndpointValidatesLimitParameter(t *testing.T) {
 
 func TestChecksumConflictAppearsInStatusAndMetrics(t *testing.T) {
 	status := leaderStatus()
-	status.Checksum = &admin.ChecksumStatus{State: "conflict", Index: 40, Differing: []string{"two"}}
+	status.Checksum = &divergence.Status{State: "conflict", Index: 40, Differing: []string{"two"}}
 	s := serve(t, admin.Config{Status: func() admin.Status { return status }})
 	for _, c := range [][2]string{
 		{"/v1/status", "replica conflict: this member differs from two"},

@@ -49,7 +49,7 @@ var layers = []layer{
 	},
 	{
 		name:     "protocols",
-		packages: []string{"zkcompat", "internal/admin"},
+		packages: []string{"zkcompat"},
 		uses:     []string{"interfaces", "shared", "traffic"},
 	},
 	{
@@ -59,7 +59,7 @@ var layers = []layer{
 	},
 	{
 		name:     "server",
-		packages: []string{"server"},
+		packages: []string{"server", "internal/admin"},
 		uses:     []string{"interfaces", "shared", "traffic", "recipes", "protocols", "nodes"},
 	},
 	{

@@ -13,11 +13,11 @@ import (
 // Kept counts the ephemeral znodes of an unreachable member that remain visible only because there
 // is no quorum to decide whether their sessions have expired.
 type Kept struct {
-	Member string
-	Znodes int
+	Member string `json:"member"`
+	Znodes int    `json:"znodes"`
 	// Since is the last time at which that member was known to be alive. If the local member has
 	// never seen it, Since is the local member's start time.
-	Since time.Time
+	Since time.Time `json:"since"`
 }
 
 const (

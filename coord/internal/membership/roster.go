@@ -23,16 +23,17 @@ const stateLeft = "left"
 // stateDead is the Member.State of a member that does not respond to gossip.
 const stateDead = "dead"
 
-// Member has the fields of coord.Member, which documents them.
+// Member describes a member from this member's point of view. Its alias coord.Member documents the
+// fields, whose names are part of the wire format.
 type Member struct {
-	Name    string
-	Address string
-	Client  string
-	Role    string // in the Raft configuration; empty if it is not listed there
-	State   string // in gossip; empty if gossip does not know the member
-	Version string
-	Newest  int
-	TLS     string
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Client  string `json:"client,omitempty"`
+	Role    string `json:"role,omitempty"`  // in the Raft configuration; empty if it is not listed there
+	State   string `json:"state,omitempty"` // in gossip; empty if gossip does not know the member
+	Version string `json:"version,omitempty"`
+	Newest  int    `json:"newest_level"`
+	TLS     string `json:"tls,omitempty"`
 }
 
 // Peer is a Member with the gossip data that is not part of the public API.

@@ -6,6 +6,7 @@ import (
 	"unicode"
 
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -66,7 +67,7 @@ func clientOf(from traffic.Caller, caller []tiers.Identity) string {
 func pathsByDirectory(routes []routing.Route, txn *tiers.Txn) map[string]string {
 	paths := make(map[string]string)
 	add := func(path string) {
-		route := routing.Lookup(routes, path)
+		route := clusterconf.Lookup(routes, path)
 		if route.Tier != routing.TierEventual || !tiers.ValidPath(path) || len(paths) == maxEntries {
 			return
 		}

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 func encodedSettings(t *testing.T, revision uint64, tierOfApp string) []byte {
@@ -26,7 +28,7 @@ func TestAgreementAdoptsOnlyLaterRevisions(t *testing.T) {
 		})
 		a.OnCommit(encodedSettings(t, revision, TierEventual))
 		mustSucceed(t, a.Err())
-		if got := Lookup(a.Current().Routes, "/app").Tier; got != want {
+		if got := clusterconf.Lookup(a.Current().Routes, "/app").Tier; got != want {
 			t.Errorf("tier of /app after revision %d = %s, want %s", revision, got, want)
 		}
 	}
@@ -56,12 +58,12 @@ func TestNamedRoutesBindOnlyNewMembers(t *testing.T) {
 			Explicit: configured, Initial: configured, Stored: c.stored, Cluster: noCluster{},
 		}
 		err := newTestAgreement(t, cfg).Start(c.offers)
-		if _, refused := errors.AsType[*MismatchError](err); !refused {
-			t.Errorf("%s: Start with exact routes = %v, want a MismatchError", name, err)
+		if _, refused := errors.AsType[*RoutesError](err); !refused {
+			t.Errorf("%s: Start with exact routes = %v, want a RoutesError", name, err)
 		}
 		cfg.Explicit, cfg.Named = Settings{}, named
 		err = newTestAgreement(t, cfg).Start(c.offers)
-		if _, refused := errors.AsType[*MismatchError](err); refused == c.starts || c.starts && err != nil {
+		if _, refused := errors.AsType[*RoutesError](err); refused == c.starts || c.starts && err != nil {
 			t.Errorf("%s: Start with named routes = %v, want a start: %v", name, err, c.starts)
 		}
 	}

@@ -5,24 +5,29 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Change is a requested change of routes, which is sent to the leader as JSON. It has the fields of
-// coord.RouteChange, which documents them.
+// Change is a requested change of routes. Its alias coord.RouteChange documents the fields.
 type Change struct {
 	Set           []Route  `json:"set,omitempty"`
 	Remove        []string `json:"remove,omitempty"`
 	Hide          bool     `json:"hide,omitempty"`
 	Move          bool     `json:"move,omitempty"`
-	Dry           bool     `json:"dry,omitempty"`
 	DiscardHidden bool     `json:"discard_hidden,omitempty"`
+	Dry           bool     `json:"dry,omitempty"`
+}
+
+// Command is the operation that a ChangeRequest carries to the leader.
+type Command struct {
+	Change
 	// Finalize requests the finalization of a migration from ZooKeeper instead of a route change.
 	Finalize bool `json:"finalize,omitempty"`
 }
 
-// Effect describes how a route change affects the znodes at one prefix. It has the fields of
-// coord.RouteEffect, which documents them. Members exchange it as JSON.
+// Effect describes how a route change affects the znodes at one prefix. Its alias
+// coord.RouteEffect documents the fields. Members exchange it as JSON.
 type Effect struct {
 	Prefix     string            `json:"prefix"`
 	From       string            `json:"from"`
@@ -36,7 +41,7 @@ type Effect struct {
 // ChangeRequest is the request of peerrpc.MethodRoutes.
 type ChangeRequest struct {
 	_msgpack struct{} `msgpack:",as_array"`
-	Change   []byte   // a Change in JSON
+	Change   []byte   // a Command in JSON
 }
 
 // ChangeResult is the JSON payload of the reply to a ChangeRequest.
@@ -62,11 +67,11 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 		routes = slices.Delete(routes, i, i+1)
 	}
 	for _, r := range c.Set {
-		if isAtOrBelow(r.Prefix, "/zookeeper") {
+		if tiers.AtOrBelow(r.Prefix, "/zookeeper") {
 			return nil, fmt.Errorf("%w: %s is reserved for the server",
 				tiers.ErrBadArguments, r.Prefix)
 		}
-		r.keepHistory(Lookup(old, r.Prefix))
+		keepHistory(&r, clusterconf.Lookup(old, r.Prefix))
 		routes = append(slices.DeleteFunc(routes,
 			func(o Route) bool { return o.Prefix == r.Prefix }), r)
 	}
@@ -89,7 +94,7 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 		// may be locks, which other clients could then acquire again in the new tier.
 		exclusive := r.treeOf(Route{Tier: e.From}).Tier.Contract(e.Prefix).Linearizable
 		orMove := ""
-		if (Route{Tier: e.From}).tree() == TierStrong && e.To == TierEventual {
+		if clusterconf.IsReplicated(e.From) && e.To == TierEventual {
 			orMove = "; to keep znodes that are not locks, request a move (--move)"
 		} else if e.From == TierEventual && IsBuiltIn(e.To) {
 			orMove = "; to keep them, request a move (--move)"

@@ -38,7 +38,7 @@ func (x *offer) wanted(cluster []Route) []Route {
 	return override(cluster, x.Named)
 }
 
-// checkRoutes returns a *MismatchError if the member must not use the cluster's routes, which the
+// checkRoutes returns a *RoutesError if the member must not use the cluster's routes, which the
 // member named by has reported. Named routes bind a member only until it has used committed ones,
 // because it must be able to restart after a route change.
 func (x *offer) checkRoutes(cluster []Route, by string) error {
@@ -46,7 +46,7 @@ func (x *offer) checkRoutes(cluster []Route, by string) error {
 	if SameTrees(wanted, cluster) || len(x.Told.Routes) == 0 && x.Runs.Revision > 0 {
 		return nil
 	}
-	return &MismatchError{Told: wanted, Cluster: cluster, By: by}
+	return &RoutesError{Told: wanted, Cluster: cluster, By: by}
 }
 
 // decide returns the settings that the member described by me must use. In order of precedence,
@@ -57,7 +57,7 @@ func (x *offer) checkRoutes(cluster []Route, by string) error {
 //     stored;
 //   - during a bootstrap, the explicit or else the default settings of the first member by name.
 //
-// It returns a *MismatchError if this member's routes expose different znodes, and a *ConflictError
+// It returns a *RoutesError if this member's routes expose different znodes, and a *DisputeError
 // if the members of a bootstrap disagree.
 func decide(me *offer, others []offer) (Settings, error) {
 	all := append(slices.Clone(others), *me)
@@ -93,7 +93,7 @@ func decide(me *offer, others []offer) (Settings, error) {
 	}
 	for i := range others {
 		if x := &others[i]; x.Joined && len(differences(s.Routes, x.Runs.Routes, sameTree)) > 0 {
-			return s, &MismatchError{Told: s.Routes, Cluster: x.Runs.Routes, By: x.Member}
+			return s, &RoutesError{Told: s.Routes, Cluster: x.Runs.Routes, By: x.Member}
 		}
 	}
 	return s, nil
@@ -117,7 +117,7 @@ func (s *Settings) mergeExplicit(all []offer) error {
 			wanted = x.Alone.Routes
 		}
 		if !SameTrees(s.Routes, wanted) {
-			return &ConflictError{Members: [2]string{all[first].Member, x.Member},
+			return &DisputeError{Members: [2]string{all[first].Member, x.Member},
 				Routes: [2][]Route{s.Routes, wanted}}
 		}
 	}

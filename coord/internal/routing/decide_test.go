@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // offerOf builds an offer from words: "joined" marks a cluster member, a digit is the revision, and
@@ -88,16 +90,16 @@ func TestDecideSelectsClusterRoutesOrReportsConflict(t *testing.T) {
 			}
 		case err != nil:
 			t.Errorf("%s: decide: %v", name, err)
-		case Lookup(s.Routes, "/locks/x").Tier != c.locks:
+		case clusterconf.Lookup(s.Routes, "/locks/x").Tier != c.locks:
 			t.Errorf("%s: routes = %v, want /locks/x on the %s tier", name, s.Routes, c.locks)
 		}
 	}
 	me := offerOf("c")
 	_, err := decide(&me,
 		[]offer{offerOf("a", "configured", "/x=eventual"), offerOf("b", "configured", "/=strong")})
-	if conflict := (*ConflictError)(nil); !errors.As(err, &conflict) ||
+	if conflict := (*DisputeError)(nil); !errors.As(err, &conflict) ||
 		conflict.Members != [2]string{"a", "b"} {
-		t.Errorf("decide = %v, want a ConflictError between a and b", err)
+		t.Errorf("decide = %v, want a DisputeError between a and b", err)
 	}
 }
 
@@ -108,7 +110,7 @@ func TestAllMembersDecideSameSettings(t *testing.T) {
 	all[2].Told.setTimeouts(timeouts{time.Second, time.Second, time.Minute})
 	for i := range all {
 		s, err := decide(&all[i], append(append([]offer{}, all[:i]...), all[i+1:]...))
-		if err != nil || Lookup(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
+		if err != nil || clusterconf.Lookup(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
 			t.Errorf("decide at %s = %+v, %v, want /x readonly and a tick of 1s",
 				all[i].Member, s, err)
 		}

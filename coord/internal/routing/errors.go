@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// MismatchError reports that a member's configured routes store some path in a different tier than
+// RoutesError reports that a member's configured routes store some path in a different tier than
 // its cluster's routes, so that its clients would see different znodes.
-type MismatchError struct {
+type RoutesError struct {
 	Told, Cluster []Route // the configured routes and the cluster's
 	// By is the member that reported the cluster's routes. It is empty if they come from the local
 	// data directory or log.
 	By string
 }
 
-func (e *MismatchError) Error() string {
+func (e *RoutesError) Error() string {
 	var what []string
 	for _, d := range differences(e.Told, e.Cluster, sameTree) {
 		what = append(what, fmt.Sprintf("%s is %s for this member and %s in its cluster",
@@ -27,14 +27,14 @@ func (e *MismatchError) Error() string {
 	return fmt.Sprintf("the configured routes differ from the cluster's: %s, %s: clients would see different znodes. Start the member with the cluster's routes, or with none to adopt them; \"strata routes\" shows and changes them", strings.Join(what, ", "), by)
 }
 
-// ConflictError reports that two members cannot form a cluster, because their configured routes
+// DisputeError reports that two members cannot form a cluster, because their configured routes
 // disagree about which tier stores some path.
-type ConflictError struct {
+type DisputeError struct {
 	Members [2]string
 	Routes  [2][]Route
 }
 
-func (e *ConflictError) Error() string {
+func (e *DisputeError) Error() string {
 	var what []string
 	for _, d := range differences(e.Routes[0], e.Routes[1], sameTree) {
 		what = append(what, fmt.Sprintf("%s is %s for member %s and %s for member %s", d.prefix,

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // storedMember is the Cluster of a member that has state.
@@ -28,7 +30,7 @@ func (c directCaller) Call(ctx context.Context, _ byte, _ string, body []byte) (
 func restartedAgreement(t *testing.T, name string, expect int, stored *bool) *Agreement {
 	t.Helper()
 	s := Settings{
-		Routes: Defaults(), Tick: time.Second, MinSessionTimeout: time.Second,
+		Routes: clusterconf.Defaults(), Tick: time.Second, MinSessionTimeout: time.Second,
 		MaxSessionTimeout: time.Minute,
 	}
 	saved := s

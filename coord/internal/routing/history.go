@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -19,13 +20,13 @@ func HistoryRules(routes []Route) *strong.History {
 	return h
 }
 
-func (r *Route) checkHistory() error {
+func checkHistory(r Route) error {
 	switch {
 	case r.History == 0 && r.HistoryAge == 0:
 		return nil
 	case r.History <= 0 || r.HistoryAge < 0 || r.HistoryAge%time.Millisecond != 0:
 		return fmt.Errorf("coord: route %s: invalid history of %d versions for %v: want positive values, and an age in whole milliseconds", r.Prefix, r.History, r.HistoryAge)
-	case r.tree() != TierStrong:
+	case treeName(r) != TierStrong:
 		return fmt.Errorf("coord: route %s: the %s tier does not keep previous versions: only %s and %s routes support History", r.Prefix, r.Tier, TierStrong, TierReadonly)
 	}
 	return nil
@@ -33,11 +34,11 @@ func (r *Route) checkHistory() error {
 
 // keepHistory lets a changed route inherit its settings for retaining znode versions from the route
 // that covered its prefix before. A negative Route.History disables retention instead.
-func (r *Route) keepHistory(was Route) {
+func keepHistory(r *Route, was Route) {
 	switch {
 	case r.History < 0:
 		r.History, r.HistoryAge = 0, 0
-	case r.History == 0 && r.tree() == TierStrong:
+	case r.History == 0 && clusterconf.IsReplicated(r.Tier):
 		r.History = was.History
 		if r.HistoryAge == 0 {
 			r.HistoryAge = was.HistoryAge

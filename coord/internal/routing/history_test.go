@@ -3,6 +3,9 @@ package routing
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 func TestChangedRouteInheritsHistory(t *testing.T) {
@@ -18,15 +21,15 @@ func TestChangedRouteInheritsHistory(t *testing.T) {
 		{Route{Prefix: "/config", Tier: TierStrong}, "/config=strong" + usual},
 		{Route{Prefix: "/config/app", Tier: TierReadonly, History: 5},
 			"/config/app=readonly,history=5"},
-		{Route{Prefix: "/config/app", Tier: TierReadonly, HistoryAge: day / 2},
+		{Route{Prefix: "/config/app", Tier: TierReadonly, HistoryAge: 12 * time.Hour},
 			"/config/app=readonly,history=100,history-age=12h0m0s"},
 		{Route{Prefix: "/config/app", Tier: TierEventual}, "/config/app=eventual"},
 		{Route{Prefix: "/config", Tier: TierReadonly, History: -1}, "/config=readonly"},
 		{Route{Prefix: "/x", Tier: TierStrong}, "/x=strong"},
-		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive values"},
+		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: 24 * time.Hour}, "want positive values"},
 		{Route{Prefix: "/x", Tier: TierEventual, History: 1},
 			"the eventual tier does not keep previous"},
-		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1},
+		{Route{Prefix: "/x", Tier: TierStrong, History: clusterconf.MaxHistory + 1},
 			"exceeds the limit of 10000"},
 	} {
 		change := Change{Set: []Route{c.set}}
@@ -37,7 +40,7 @@ func TestChangedRouteInheritsHistory(t *testing.T) {
 			}
 			continue
 		}
-		if got := Lookup(routes, c.set.Prefix).String(); got != c.want {
+		if got := clusterconf.Lookup(routes, c.set.Prefix).String(); got != c.want {
 			t.Errorf("apply(%v) = %s, want %s", c.set, got, c.want)
 		}
 	}

@@ -69,7 +69,6 @@ func testSettings(revision uint64, routes ...Route) Settings {
 func newTestAgreement(t *testing.T, c AgreementConfig) *Agreement {
 	t.Helper()
 	c.Name, c.Logger = "leader", slog.New(slog.DiscardHandler)
-	c.PublicError = func(err error) error { return err }
 	a, err := NewAgreement(c)
 	mustSucceed(t, err)
 	return a
@@ -202,7 +201,7 @@ func (l *testLeader) CallMember(
 func (l *testLeader) change(c Change) error {
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Second)
 	defer cancel()
-	_, err := l.reroute(ctx, &c)
+	_, err := l.reroute(ctx, &Command{Change: c})
 	return err
 }
 

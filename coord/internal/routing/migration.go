@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -16,19 +17,10 @@ func (a *Agreement) Migration() migration.State {
 	return migration.State{}
 }
 
-// Unreplicated returns the prefixes of the routes whose znodes are outside the replicated tree.
-func (s *Settings) Unreplicated() (prefixes []string) {
-	for _, r := range s.Routes {
-		if r.Tier != TierStrong && r.Tier != TierReadonly {
-			prefixes = append(prefixes, r.Prefix)
-		}
-	}
-	return prefixes
-}
-
 // checkReversible rejects routes that would prevent the rollback of a migration.
 func (s *Settings) checkReversible() error {
-	if outside := s.Unreplicated(); len(outside) > 0 && s.Migration.Phase == migration.Reversible {
+	outside := clusterconf.Unreplicated(s.Routes)
+	if len(outside) > 0 && s.Migration.Phase == migration.Reversible {
 		return fmt.Errorf("%w: route %s could not be rolled back to ZooKeeper: run \"strata migrate finalize\" first", tiers.ErrBadArguments, outside[0])
 	}
 	return nil

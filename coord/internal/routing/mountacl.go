@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
@@ -40,7 +41,7 @@ func (r *Table) protectMounts(was, now []Route) error {
 // nearestACL returns the ACL of path or of its nearest existing ancestor, on whichever tier.
 func (r *Table) nearestACL(routes []Route, path string) ([]tiers.ACL, error) {
 	for {
-		v, err := r.treeOf(Lookup(routes, path)).Read(aclQuery(path))
+		v, err := r.treeOf(clusterconf.Lookup(routes, path)).Read(aclQuery(path))
 		if !errors.Is(err, tiers.ErrNoNode) || path == "/" {
 			return v.ACL, err
 		}

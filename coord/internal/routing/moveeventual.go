@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -61,8 +62,8 @@ func (r eventualStore) createDirectories(m *Move) error {
 	slices.Sort(paths)
 	stored := r.table.importer.Collect(func(p string) bool { return slices.Contains(paths, p) })
 	for _, path := range slices.Compact(paths) {
-		route := Lookup(m.From, path)
-		if route.tree() != TierEventual || route.Prefix == path || slices.ContainsFunc(stored,
+		route := clusterconf.Lookup(m.From, path)
+		if treeName(route) != TierEventual || route.Prefix == path || slices.ContainsFunc(stored,
 			func(z eventual.Imported) bool { return z.Path == path && z.Stat.Czxid != 0 }) {
 			continue
 		}

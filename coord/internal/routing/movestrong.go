@@ -175,7 +175,7 @@ func (r strongStore) purgeOps(s *Settings) (ops []tiers.Op) {
 	}
 	for _, path := range ancestorsOf(s.Move.prefixes()) {
 		z := r.strongZnode(path)
-		if z != nil && len(z.Data) == 0 && Lookup(s.Routes, path).tree() == TierEventual &&
+		if z != nil && len(z.Data) == 0 && treeAt(s.Routes, path) == TierEventual &&
 			!hasRouteBelow(s.Routes, TierStrong, path) {
 			add(tiers.OpDelete, path)
 		}

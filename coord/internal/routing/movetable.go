@@ -32,9 +32,9 @@ func (r *Table) prepareMove(was, s *Settings) {
 	}
 	routes := slices.Clone(s.Routes)
 	r.strong.Mute(func(path string) bool {
-		return Lookup(routes, path).tree() != TierStrong && !isAtOrBelow(path, "/zookeeper")
+		return treeAt(routes, path) != TierStrong && !tiers.AtOrBelow(path, "/zookeeper")
 	})
-	r.importer.Mute(func(path string) bool { return Lookup(routes, path).tree() != TierEventual })
+	r.importer.Mute(func(path string) bool { return treeAt(routes, path) != TierEventual })
 }
 
 // transferWatches moves the watches on moved paths from the source to the destination. It is
@@ -53,7 +53,7 @@ func (r *Table) transferWatches(m *Move, first bool) {
 	for _, x := range watches {
 		w, path, moved := x.watcher, x.path, m.has(x.path)
 		if !moved && !slices.ContainsFunc(prefixes,
-			func(p string) bool { return isAtOrBelow(p, path) }) {
+			func(p string) bool { return tiers.AtOrBelow(p, path) }) {
 			continue
 		}
 		_, err := source.Read(aclQuery(path))
@@ -68,7 +68,7 @@ func (r *Table) transferWatches(m *Move, first bool) {
 			// tier and partly in the eventual tier.
 			case !source.Tier.HasWatch(w, path, scope):
 			case !first && destination.Tier.HasWatch(w, path, scope):
-			case Lookup(m.To, path).tree() == to:
+			case treeAt(m.To, path) == to:
 				r.adoptWatch(to, w, path, scope, existed || !moved)
 			default:
 				_ = destination.Tier.AddWatch(path, scope, w) // only a quarantined member fails

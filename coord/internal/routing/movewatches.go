@@ -3,6 +3,7 @@ package routing
 import (
 	"strings"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,9 +16,9 @@ func (r *Table) moveWatches(was, now *Settings) {
 	for _, from := range r.trees {
 		var moved, above []movedWatch
 		from.Tier.EachWatch(func(w tiers.Watcher, path string) {
-			x := movedWatch{w, path, Lookup(now.Routes, path)}
-			switch old := Lookup(was.Routes, path); {
-			case old.tree() == from.Name && x.to.tree() != from.Name:
+			x := movedWatch{w, path, clusterconf.Lookup(now.Routes, path)}
+			switch old := clusterconf.Lookup(was.Routes, path); {
+			case treeName(old) == from.Name && treeName(x.to) != from.Name:
 				moved = append(moved, x)
 			default:
 				above = append(above, x)
@@ -58,7 +59,7 @@ func (r *Table) moveWatch(x movedWatch, from *Tree, now *Settings) {
 	if from.Tier.HasWatch(x.watcher, x.path, tiers.ScopeRecursive) {
 		_ = to.AddWatch(x.path, tiers.ScopeRecursive, x.watcher)
 		for _, prefix := range now.Prefixes() {
-			if isAtOrBelow(prefix, x.path) {
+			if tiers.AtOrBelow(prefix, x.path) {
 				_, nested := r.Router.Route(prefix)
 				_ = nested.AddWatch(x.path, tiers.ScopeRecursive, x.watcher) // idempotent
 				stays = stays || tiers.TreeOf(nested) == tiers.TreeOf(from.Tier)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 func TestAddToDefaults(t *testing.T) {
@@ -49,7 +51,7 @@ func TestDecideWithNamedRoutes(t *testing.T) {
 	for name, c := range map[string]struct {
 		other    offer
 		services string // the tier of /services; empty for a refusal
-		conflict bool   // the refusal is a ConflictError
+		conflict bool   // the refusal is a DisputeError
 	}{
 		"founder without routes":       {other: offerOf("a"), services: TierEventual},
 		"founder with the same":        {other: namedOffer("a", "/jobs", TierEventual), services: TierEventual},
@@ -61,17 +63,17 @@ func TestDecideWithNamedRoutes(t *testing.T) {
 		"cluster without the route":    {other: offerOf("z", "joined", "3")},
 	} {
 		s, err := decide(&me, []offer{c.other})
-		_, conflict := errors.AsType[*ConflictError](err)
+		_, conflict := errors.AsType[*DisputeError](err)
 		if (err == nil) != (c.services != "") || conflict != c.conflict {
 			t.Errorf("%s: decide = %v, want success: %v, conflict: %v", name, err, c.services != "", c.conflict)
 		}
 		if err != nil {
 			continue
 		}
-		if got := Lookup(s.Routes, "/services").Tier; got != c.services {
+		if got := clusterconf.Lookup(s.Routes, "/services").Tier; got != c.services {
 			t.Errorf("%s: tier of /services = %s, want %s", name, got, c.services)
 		}
-		if got := Lookup(s.Routes, "/jobs").Tier; got != TierEventual {
+		if got := clusterconf.Lookup(s.Routes, "/jobs").Tier; got != TierEventual {
 			t.Errorf("%s: tier of /jobs = %s, want eventual", name, got)
 		}
 	}

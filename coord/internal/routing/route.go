@@ -5,8 +5,7 @@
 // [Table]. On the leader, [Committer] writes them to the Raft log and [Rerouter] changes the
 // routes. The caller owns the goroutines.
 //
-// Package coord declares the public forms of Route, Settings, Change, Effect and the two error
-// types, and converts at its boundary.
+// Package coord exports the types of a route change and the two error types under aliases.
 package routing
 
 import (
@@ -17,81 +16,29 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Route assigns a path prefix to a tier.
+type Route = clusterconf.Route
+
 // The built-in tiers.
 const (
-	TierStrong   = "strong"
-	TierReadonly = "readonly"
-	TierEventual = "eventual"
+	TierStrong   = clusterconf.TierStrong
+	TierReadonly = clusterconf.TierReadonly
+	TierEventual = clusterconf.TierEventual
 )
 
 const (
-	// MaxHistory is the greatest number of previous versions that a route can keep per znode.
-	MaxHistory = 10_000
 	// MinStaleness is the smallest Route.MaxStaleness that a healthy cluster always meets.
 	MinStaleness = 500 * time.Millisecond
 
 	maxTierName = 40
-
-	// The number and the age of the previous znode versions that the default routes for
-	// configuration keep.
-	defaultHistory    = 100
-	defaultHistoryAge = 90 * day
-	day               = 24 * time.Hour
 )
 
 // ErrNoTier indicates that a route names a tier that the application has not provided.
 var ErrNoTier = errors.New("a tier that the cluster's routes require is not configured")
-
-// Route assigns a path prefix to a tier. It has the fields of coord.Route, which documents them.
-// The field names are part of the wire format of Change and surveyRequest.
-type Route struct {
-	Prefix       string
-	Tier         string
-	MaxStaleness time.Duration
-	History      int
-	HistoryAge   time.Duration
-	AllowLocks   bool `json:",omitempty"`
-}
-
-// String formats the route in the syntax of the --route flag.
-func (r Route) String() string {
-	text := r.Prefix + "=" + r.Tier
-	if r.MaxStaleness > 0 {
-		text += fmt.Sprintf(",max-staleness=%v", r.MaxStaleness)
-	}
-	if r.History > 0 {
-		text += fmt.Sprintf(",history=%d", r.History)
-	}
-	switch {
-	case r.HistoryAge > 0 && r.HistoryAge%day == 0:
-		text += fmt.Sprintf(",history-age=%dd", r.HistoryAge/day)
-	case r.HistoryAge > 0:
-		text += fmt.Sprintf(",history-age=%v", r.HistoryAge)
-	}
-	if r.AllowLocks {
-		text += ",allow-locks"
-	}
-	return text
-}
-
-// Defaults returns the routes of a cluster for which none are configured.
-func Defaults() []Route {
-	return []Route{
-		{Prefix: "/", Tier: TierStrong},
-		{Prefix: "/locks", Tier: TierStrong},
-		{Prefix: "/services", Tier: TierEventual},
-		configRoute("/config"),
-		configRoute("/configs"),
-	}
-}
-
-func configRoute(prefix string) Route {
-	return Route{Prefix: prefix, Tier: TierReadonly,
-		History: defaultHistory, HistoryAge: defaultHistoryAge}
-}
 
 // AddToDefaults returns the routes of a new cluster for which the given ones are configured. They
 // override Defaults, or replace them if they include "/".
@@ -99,7 +46,7 @@ func AddToDefaults(routes []Route) []Route {
 	if slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == "/" }) {
 		return override(nil, routes)
 	}
-	return override(Defaults(), routes)
+	return override(clusterconf.Defaults(), routes)
 }
 
 // override returns base with the given routes added or replaced, in no particular order. As in a
@@ -109,7 +56,7 @@ func override(base, routes []Route) []Route {
 		return slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == b.Prefix })
 	})
 	for _, r := range routes {
-		r.keepHistory(Lookup(base, r.Prefix))
+		keepHistory(&r, clusterconf.Lookup(base, r.Prefix))
 		all = append(all, r)
 	}
 	return all
@@ -119,7 +66,7 @@ func override(base, routes []Route) []Route {
 // it returns Defaults.
 func Complete(routes []Route) ([]Route, error) {
 	if len(routes) == 0 {
-		routes = Defaults()
+		routes = clusterconf.Defaults()
 	}
 	routes = slices.Clone(routes)
 	if !slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == "/" }) {
@@ -144,7 +91,7 @@ func Complete(routes []Route) ([]Route, error) {
 			return nil, fmt.Errorf("coord: route %s: AllowLocks applies only to %s routes",
 				r.Prefix, TierEventual)
 		}
-		if err := r.checkHistory(); err != nil {
+		if err := checkHistory(r); err != nil {
 			return nil, err
 		}
 	}
@@ -154,9 +101,9 @@ func Complete(routes []Route) ([]Route, error) {
 // CheckBounds validates the limits of newly configured routes.
 func CheckBounds(routes []Route) error {
 	for _, r := range routes {
-		if r.History > MaxHistory {
+		if r.History > clusterconf.MaxHistory {
 			return fmt.Errorf("coord: route %s: a history of %d versions exceeds the limit of %d",
-				r.Prefix, r.History, MaxHistory)
+				r.Prefix, r.History, clusterconf.MaxHistory)
 		}
 	}
 	return nil
@@ -199,21 +146,6 @@ func noTier(r Route) error {
 // byPrefix orders routes by prefix.
 func byPrefix(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) }
 
-// Lookup returns the route with the longest prefix that covers path. The routes must include one
-// for "/".
-func Lookup(routes []Route, path string) (best Route) {
-	for _, r := range routes {
-		if len(r.Prefix) > len(best.Prefix) && isAtOrBelow(path, r.Prefix) {
-			best = r
-		}
-	}
-	return best
-}
-
-func isAtOrBelow(path, prefix string) bool {
-	return prefix == "/" || path == prefix || strings.HasPrefix(path, prefix+"/")
-}
-
 // difference is a prefix that two route sets treat differently.
 type difference struct {
 	prefix string
@@ -230,24 +162,27 @@ func differences(a, b []Route, alike func(x, y Route) bool) (ds []difference) {
 	}
 	slices.Sort(prefixes)
 	for _, p := range slices.Compact(prefixes) {
-		if d := (difference{p, Lookup(a, p), Lookup(b, p)}); !alike(d.a, d.b) {
+		if d := (difference{p, clusterconf.Lookup(a, p), clusterconf.Lookup(b, p)}); !alike(d.a, d.b) {
 			ds = append(ds, d)
 		}
 	}
 	return ds
 }
 
-// tree returns the name of the tier that stores the route's znodes.
-func (r Route) tree() string {
+// treeName returns the name of the tier that stores a route's znodes.
+func treeName(r Route) string {
 	if r.Tier == TierReadonly {
 		return TierStrong
 	}
 	return r.Tier
 }
 
+// treeAt returns the name of the tier that stores the znode at path.
+func treeAt(routes []Route, path string) string { return treeName(clusterconf.Lookup(routes, path)) }
+
 // sameTree reports whether two routes store their znodes in the same place, as strong and readonly
 // routes do.
-func sameTree(a, b Route) bool { return a.tree() == b.tree() }
+func sameTree(a, b Route) bool { return treeName(a) == treeName(b) }
 
 // SameTrees reports whether two sets of routes store every path in the same place, so that clients
 // see the same znodes under both. Each set must include a route for "/".
@@ -276,7 +211,7 @@ func (a *Agreement) MountParents() (parents []string) {
 		if r.Prefix == "/" {
 			continue
 		}
-		if parent := tiers.ParentPath(r.Prefix); !sameTree(r, Lookup(routes, parent)) {
+		if parent := tiers.ParentPath(r.Prefix); !sameTree(r, clusterconf.Lookup(routes, parent)) {
 			parents = append(parents, parent)
 		}
 	}

@@ -225,7 +225,7 @@ func (r *regionCounter) inside(prefix string) (in []string) {
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
 		if p != prefix && strings.HasPrefix(p, below) && !slices.ContainsFunc(in,
-			func(up string) bool { return isAtOrBelow(p, up) }) {
+			func(up string) bool { return tiers.AtOrBelow(p, up) }) {
 			in = append(in, p)
 		}
 	}
@@ -242,8 +242,8 @@ func (r *regionCounter) ephemerals(of Route, prefix string) (count int, owners [
 		}
 		own := 0
 		for _, path := range v.Children {
-			if isAtOrBelow(path, prefix) && !slices.ContainsFunc(inside,
-				func(p string) bool { return isAtOrBelow(path, p) }) {
+			if tiers.AtOrBelow(path, prefix) && !slices.ContainsFunc(inside,
+				func(p string) bool { return tiers.AtOrBelow(path, p) }) {
 				own++
 			}
 		}

@@ -130,7 +130,7 @@ func (r *Table) addTrees(custom map[string]CustomTier) {
 // configured on this member.
 func (r *Table) treeOf(of Route) *Tree {
 	for _, t := range r.trees {
-		if t.Name == of.tree() {
+		if t.Name == treeName(of) {
 			return t
 		}
 	}

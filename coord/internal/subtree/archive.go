@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/recipe/sharding"
 	"github.com/strata-coord/strata/internal/wire"
@@ -220,7 +221,7 @@ func wasVisible(e *entry, routes []routing.Route) bool {
 	if len(routes) == 0 {
 		return true
 	}
-	tier := routing.Lookup(routes, e.path).Tier
+	tier := clusterconf.Lookup(routes, e.path).Tier
 	return routing.IsBuiltIn(tier) && e.eventual == (tier == routing.TierEventual)
 }
 

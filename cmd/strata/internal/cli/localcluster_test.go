@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
@@ -78,8 +79,8 @@ func TestReadsUseLocalProcessOnlyIfItBelongsToListedCluster(t *testing.T) {
 	agent := func(addr string) admin.Status {
 		return admin.Status{Role: admin.RoleAgent, ClusterAddresses: []string{addr}}
 	}
-	member := func(peer admin.Member) admin.Status {
-		return admin.Status{Member: "local", Address: other, Members: []admin.Member{peer}}
+	member := func(peer coord.Member) admin.Status {
+		return admin.Status{Member: "local", Address: other, Members: []coord.Member{peer}}
 	}
 	for name, c := range map[string]struct {
 		local admin.Status
@@ -91,9 +92,9 @@ func TestReadsUseLocalProcessOnlyIfItBelongsToListedCluster(t *testing.T) {
 		"agent of another cluster":  {agent(other), false},
 		"same port at another host": {agent("127.0.0.2:" + port), false},
 		"agent without addresses":   {admin.Status{Role: admin.RoleAgent}, false},
-		"peer of the listed member": {member(admin.Member{Address: down, Role: "voter"}), true},
-		"previous peer":             {member(admin.Member{Address: down}), false},
-		"member of another cluster": {member(admin.Member{Address: other, Role: "voter"}), false},
+		"peer of the listed member": {member(coord.Member{Address: down, Role: "voter"}), true},
+		"previous peer":             {member(coord.Member{Address: down}), false},
+		"member of another cluster": {member(coord.Member{Address: other, Role: "voter"}), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := usesLocalProcess(t, serveStatus(t, &c.local), down); got != c.want {

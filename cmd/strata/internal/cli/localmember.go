@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
@@ -32,7 +33,7 @@ func ExplainDefaultRefused(ctx context.Context) error {
 	if !s.Ready {
 		state = fmt.Sprintf(" (not ready: %s)", s.Reason)
 	}
-	if slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.TLS != "" }) {
+	if slices.ContainsFunc(s.Members, func(m coord.Member) bool { return m.TLS != "" }) {
 		credentials = ", and pass a certificate with --member-tls-cert"
 	}
 	return fmt.Errorf("member %s is running%s, but not at the default address: use --members %s or STRATA_MEMBERS%s", s.Member, state, s.Address, credentials)

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // FormatSize formats a byte count as a whole number with a unit.
@@ -54,7 +54,7 @@ func PrintRoutes(w io.Writer, routes []coord.Route) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "PREFIX\tTIER\tGUARANTEE")
 	for _, r := range routes {
-		promise := cmp.Or(api.TierGuarantees[r.Tier], "this route uses a custom tier, whose guarantees the application defines")
+		promise := cmp.Or(clusterconf.TierGuarantees[r.Tier], "this route uses a custom tier, whose guarantees the application defines")
 		if r.MaxStaleness > 0 {
 			promise += fmt.Sprintf("; max staleness %v", r.MaxStaleness)
 			if r.MaxStaleness < coord.LeastStaleness {

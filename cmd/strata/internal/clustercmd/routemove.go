@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // statisticsLimits is the note that explains why the list of clients affected by a route change may
@@ -42,7 +43,7 @@ func warnOfLowerZxids(w io.Writer, plan *admin.RoutesAnswer) error {
 
 // printMove describes a planned move of znodes to another tier, anything that prevents it, and
 // the clients that it affects.
-func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) error {
+func printMove(w io.Writer, effects []admin.RouteEffect, m *coord.MovePlan) error {
 	var b strings.Builder
 	for _, e := range effects {
 		fmt.Fprintf(&b, "%s: from the %s to the %s tier\n", e.Prefix, e.From, e.To)
@@ -60,7 +61,7 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n",
 			strings.Join(m.Obstacles, "\n  - "))
 	}
-	if !slices.ContainsFunc(effects, func(e admin.RouteEffect) bool { return isReplicated(e.From) }) {
+	if !slices.ContainsFunc(effects, func(e admin.RouteEffect) bool { return clusterconf.IsReplicated(e.From) }) {
 		b.WriteString("Writes to these paths will need a quorum, as will the sessions that own ephemeral znodes there.\n")
 		_, err := io.WriteString(w, b.String())
 		return err
@@ -81,7 +82,7 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 	return err
 }
 
-func printAffected(w io.Writer, clients []admin.AffectedClient) error {
+func printAffected(w io.Writer, clients []coord.AffectedClient) error {
 	cell := func(text string) string { // clients choose their tags and paths
 		if quoted := strconv.Quote(text); quoted[1:len(quoted)-1] != text {
 			return quoted

@@ -8,23 +8,21 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 // warnOfRemovedOptions names each option that applies to a prefix before a route change, but not
 // after it. That includes the options that a new prefix had from the route above it.
-func warnOfRemovedOptions(w io.Writer, before, after []admin.Route) error {
-	was, now := coordRoutes(before), coordRoutes(after)
+func warnOfRemovedOptions(w io.Writer, before, after []coord.Route) error {
 	var prefixes []string
-	for _, r := range slices.Concat(was, now) {
+	for _, r := range slices.Concat(before, after) {
 		prefixes = append(prefixes, r.Prefix)
 	}
 	slices.Sort(prefixes)
 	var text strings.Builder
 	for _, prefix := range slices.Compact(prefixes) {
-		kept := optionsAt(now, prefix)
-		for _, option := range optionsAt(was, prefix) {
+		kept := optionsAt(after, prefix)
+		for _, option := range optionsAt(before, prefix) {
 			if !slices.ContainsFunc(kept, func(o string) bool { return nameOf(o) == nameOf(option) }) {
 				fmt.Fprintf(&text, "warning: the change removes the option %s from %s\n", option,
 					cli.Quote(prefix))
@@ -36,12 +34,7 @@ func warnOfRemovedOptions(w io.Writer, before, after []admin.Route) error {
 
 // optionsAt returns the options of the route that serves path, in the syntax of --route.
 func optionsAt(routes []coord.Route, path string) []string {
-	var best coord.Route
-	for _, r := range routes {
-		if len(r.Prefix) > len(best.Prefix) && (r.Prefix == "/" || tiers.AtOrBelow(path, r.Prefix)) {
-			best = r
-		}
-	}
+	best := clusterconf.Lookup(routes, path)
 	best.Prefix = "" // may contain commas
 	return strings.Split(best.String(), ",")[1:]
 }

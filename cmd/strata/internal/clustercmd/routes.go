@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/clusterconf"
 )
 
 func NewRoutes() *cobra.Command {
@@ -57,7 +57,7 @@ strong or readonly route, because it may be a lock. All members must be running.
 			if a.Since != nil {
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
-			err := cli.PrintRoutes(cmd.OutOrStdout(), coordRoutes(a.Routes))
+			err := cli.PrintRoutes(cmd.OutOrStdout(), a.Routes)
 			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s\n", since)
 			return errors.Join(err, more)
 		},
@@ -67,10 +67,10 @@ strong or readonly route, because it may be a lock. All members must be running.
 	cmd.AddCommand(
 		newRouteChange(c, "set PREFIX=TIER...", "Route path prefixes to a tier", "set",
 			func(spec string) error {
-				_, err := api.ParseRoute(spec)
+				_, err := clusterconf.ParseRoute(spec)
 				return err
 			}),
-		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route applies", "remove", api.CheckRoutePrefix),
+		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route applies", "remove", clusterconf.CheckRoutePrefix),
 	)
 	return cmd
 }
@@ -145,7 +145,7 @@ func newRouteChange(
 			if output == "json" {
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			} else {
-				err = cli.PrintRoutes(cmd.OutOrStdout(), coordRoutes(plan.Routes))
+				err = cli.PrintRoutes(cmd.OutOrStdout(), plan.Routes)
 			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
 				"routes changed. An unreachable member keeps its old routes until it returns. If you set --route by flag or file, update or remove that setting before you add or replace a member")
@@ -173,8 +173,8 @@ func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 		return e.Hidden > 0
 	}) {
 		if slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
-			return e.To == coord.TierEventual && isReplicated(e.From) ||
-				e.From == coord.TierEventual && isReplicated(e.To)
+			return e.To == coord.TierEventual && clusterconf.IsReplicated(e.From) ||
+				e.From == coord.TierEventual && clusterconf.IsReplicated(e.To)
 		}) {
 			return "--yes --move (keeps the znodes) or --yes --hide"
 		}
@@ -182,8 +182,6 @@ func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 	}
 	return "--yes"
 }
-
-func isReplicated(tier string) bool { return tier == coord.TierStrong || tier == coord.TierReadonly }
 
 func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 	if len(effects) == 0 {
@@ -198,16 +196,4 @@ func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 		}
 	}
 	return nil
-}
-
-// coordRoutes converts routes from the admin API.
-func coordRoutes(from []admin.Route) (routes []coord.Route) {
-	for _, r := range from {
-		x := coord.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History,
-			AllowLocks: r.AllowLocks}
-		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // an empty string yields 0
-		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // an empty string yields 0
-		routes = append(routes, x)
-	}
-	return routes
 }

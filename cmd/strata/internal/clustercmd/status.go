@@ -210,7 +210,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		leader = "none"
 	}
 	routes, since := make([]string, 0, len(s.Routes)), "from this member's configuration"
-	for _, r := range coordRoutes(s.Routes) {
+	for _, r := range s.Routes {
 		routes = append(routes, r.String())
 	}
 	if s.RoutesSince != nil {
@@ -252,7 +252,7 @@ func diskState(s *admin.Status) string {
 }
 
 // backlogLine formats the number of queued writes. It is empty if there are none.
-func backlogLine(w admin.Writes) string {
+func backlogLine(w coord.WritesStatus) string {
 	if w.Waiting == 0 {
 		return ""
 	}

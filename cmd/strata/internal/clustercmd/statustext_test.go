@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 )
 
@@ -22,7 +23,7 @@ func TestStatusAdvisesReadonlyRoutesOnlyForDistantMembers(t *testing.T) {
 	} {
 		s := &admin.Status{
 			Ready: true, Leader: "a", RoundTripsMS: test.roundTrips, QuorumRoundTripMS: 0.42,
-			Routes: []admin.Route{{Prefix: "/", Tier: test.tier}},
+			Routes: []coord.Route{{Prefix: "/", Tier: test.tier}},
 		}
 		var b strings.Builder
 		if err := printStatus(&b, s); err != nil {

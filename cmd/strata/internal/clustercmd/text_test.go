@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/divergence"
 )
@@ -16,7 +17,7 @@ func TestTLSLineDescribesProgressOfEnablingTLS(t *testing.T) {
 		"tls       between all members\n": {"required",
 			"required"},
 	} {
-		if got := tlsLine([]admin.Member{{Name: "a", TLS: uses[0]}, {Name: "b",
+		if got := tlsLine([]coord.Member{{Name: "a", TLS: uses[0]}, {Name: "b",
 			TLS: uses[1]}}); got != want {
 			t.Errorf("tlsLine(%q) = %q, want %q", uses, got, want)
 		}
@@ -26,7 +27,7 @@ func TestTLSLineDescribesProgressOfEnablingTLS(t *testing.T) {
 func TestPreviewLeaveCountsRemainingVoters(t *testing.T) {
 	n := uint64(0)
 	member := func(name, role string, leader, responds bool) admin.MemberStatus {
-		m := admin.MemberStatus{Member: admin.Member{Name: name, Role: role}, Leader: leader}
+		m := admin.MemberStatus{Member: coord.Member{Name: name, Role: role}, Leader: leader}
 		if responds {
 			m.Behind = &n
 		}
@@ -68,7 +69,7 @@ func TestStatusWithoutLeaderOmitsUpgradeAdviceAndFailureTolerance(t *testing.T) 
 
 func TestCleanShutdownIsShownAsStopped(t *testing.T) {
 	var b strings.Builder
-	err := printMembers(&b, []admin.MemberStatus{{Member: admin.Member{State: "left"}}})
+	err := printMembers(&b, []admin.MemberStatus{{Member: coord.Member{State: "left"}}})
 	if err != nil || !strings.Contains(b.String(), "stopped") {
 		t.Errorf(`printMembers = %q, %v, want the state "stopped"`, b.String(), err)
 	}
@@ -99,7 +100,7 @@ func TestQuorumLineExplainsLagAndQuarantine(t *testing.T) {
 func TestStatusReportsLagOrQuarantineEvenIfReady(t *testing.T) {
 	for want, s := range map[string]*admin.Status{
 		"lagging":     {Lagging: true},
-		"quarantined": {Checksum: &admin.ChecksumStatus{State: divergence.Diverged}},
+		"quarantined": {Checksum: &divergence.Status{State: divergence.Diverged}},
 	} {
 		s.Ready, s.ReadOnly, s.Leader = true, true, "a"
 		if got, healthy := serviceState(s); healthy || !strings.Contains(got, want) {

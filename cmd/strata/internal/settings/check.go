@@ -12,8 +12,8 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/clusterconf"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
@@ -145,18 +145,18 @@ func reportAll(stderr io.Writer, errs confparse.Errors) error {
 func parseRoutes(specs []string) ([]coord.Route, error) {
 	var routes []coord.Route
 	for _, spec := range specs {
-		r, err := api.ParseRoute(spec)
+		r, err := clusterconf.ParseRoute(spec)
 		if err != nil {
 			return nil, fmt.Errorf("--route %q: %w", spec, err)
 		}
-		if api.TierGuarantees[r.Tier] == "" {
+		if clusterconf.TierGuarantees[r.Tier] == "" {
 			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or readonly", spec, r.Tier)
 		}
 		if slices.ContainsFunc(routes, func(o coord.Route) bool { return o.Prefix == r.Prefix }) {
 			return nil, fmt.Errorf("--route %q: duplicate route for %s: specify it only once",
 				spec, r.Prefix)
 		}
-		routes = append(routes, coord.Route(r))
+		routes = append(routes, r)
 	}
 	slices.SortFunc(routes, func(a, b coord.Route) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return routes, nil

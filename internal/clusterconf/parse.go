@@ -1,4 +1,4 @@
-package api
+package clusterconf
 
 import (
 	"errors"
@@ -10,30 +10,11 @@ import (
 	"github.com/strata-coord/strata/internal/confparse"
 )
 
-// The names of the built-in tiers, and the largest value of a route's history option. Package
-// coord exports the same values.
-const (
-	tierStrong   = "strong"
-	tierReadonly = "readonly"
-	tierEventual = "eventual"
-	maxHistory   = 10_000
-)
-
-// Route is a parsed route. It converts to coord.Route.
-type Route struct {
-	Prefix       string
-	Tier         string
-	MaxStaleness time.Duration // only for the readonly tier; 0 means no limit
-	History      int           // versions to keep; 0: unspecified; negative: none
-	HistoryAge   time.Duration // how long to keep versions; 0 means no limit
-	AllowLocks   bool          // only for the eventual tier
-}
-
 // TierGuarantees describes the guarantees of the built-in tiers.
 var TierGuarantees = map[string]string{
-	tierStrong:   "linearizable; unavailable without a quorum",
-	tierEventual: "any member accepts writes, even during a partition; members converge",
-	tierReadonly: "writes need a quorum; reads are local and report their staleness",
+	TierStrong:   "linearizable; unavailable without a quorum",
+	TierEventual: "any member accepts writes, even during a partition; members converge",
+	TierReadonly: "writes need a quorum; reads are local and report their staleness",
 }
 
 // ParseRoute parses a route of the form PREFIX=TIER[,OPTION...]. It accepts any tier name, because
@@ -65,9 +46,9 @@ func ParseRoute(spec string) (Route, error) {
 // setOption parses one option of the form KEY or KEY=VALUE.
 func (r *Route) setOption(option string) error {
 	key, value, _ := strings.Cut(option, "=")
-	hasHistory := r.Tier == tierStrong || r.Tier == tierReadonly
+	hasHistory := r.Tier == TierStrong || r.Tier == TierReadonly
 	switch {
-	case key == "max-staleness" && r.Tier == tierReadonly:
+	case key == "max-staleness" && r.Tier == TierReadonly:
 		d, err := confparse.ParseDuration(value)
 		if err != nil || d <= 0 {
 			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)
@@ -77,12 +58,12 @@ func (r *Route) setOption(option string) error {
 		n, err := strconv.Atoi(value)
 		if value == "none" {
 			n, err = -1, nil
-		} else if err == nil && (n <= 0 || n > maxHistory) {
+		} else if err == nil && (n <= 0 || n > MaxHistory) {
 			err = strconv.ErrRange
 		}
 		if err != nil {
 			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or none",
-				value, maxHistory)
+				value, MaxHistory)
 		}
 		r.History = n
 	case key == "history-age" && hasHistory:
@@ -91,7 +72,7 @@ func (r *Route) setOption(option string) error {
 			return err
 		}
 		r.HistoryAge = d
-	case option == "allow-locks" && r.Tier == tierEventual:
+	case option == "allow-locks" && r.Tier == TierEventual:
 		r.AllowLocks = true
 	default:
 		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, readonly also supports max-staleness=DURATION, and eventual supports allow-locks, without a value", key, r.Tier)
@@ -101,7 +82,7 @@ func (r *Route) setOption(option string) error {
 
 // parseAge parses the value of the option history-age.
 func parseAge(text string) (time.Duration, error) {
-	const day, maxDays = 24 * time.Hour, 100 * 365
+	const maxDays = 100 * 365
 	d, err := confparse.ParseDuration(text)
 	if err != nil || d < time.Millisecond || d%time.Millisecond != 0 || d > maxDays*day {
 		return 0, fmt.Errorf("history-age=%s: want a duration like 90d or 12h", text)
