@@ -27,7 +27,7 @@ func Dropped(err error) bool {
 	if err == nil || errors.Is(err, tiers.ErrNoSpace) {
 		return false
 	}
-	if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
+	if _, limited := errors.AsType[*tiers.LimitedError](err); limited {
 		return false
 	}
 	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome) ||

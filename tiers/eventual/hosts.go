@@ -61,19 +61,12 @@ const (
 // watchHosts periodically updates the staleness that reads report, and checks for ephemeral znodes
 // whose session is attached to an unreachable member.
 func (t *Tier) watchHosts(ctx context.Context) {
-	tick := align.NewTicker(hostsInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			t.replicator.mu.Lock()
-			t.replicator.updateStaleness()
-			t.replicator.mu.Unlock()
-			t.Resyncing()
-			t.checkAbsentHosts(now)
-		}
+	for now := range align.Ticks(ctx, hostsInterval) {
+		t.replicator.mu.Lock()
+		t.replicator.updateStaleness()
+		t.replicator.mu.Unlock()
+		t.Resyncing()
+		t.checkAbsentHosts(now)
 	}
 }
 

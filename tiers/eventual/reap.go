@@ -44,19 +44,12 @@ const (
 func (t *Tier) reapLoop(ctx context.Context) {
 	step := t.cfg.ReapInterval / reapSteps
 	period := min(max(step, time.Millisecond), maxReapTick)
-	tick := align.NewTicker(period)
-	defer tick.Stop()
 
 	// Until these times, this member may have missed records: it was stopped or paused, or it had
 	// no quorum. They are zero once it has caught up.
 	stopped, isolated := t.awake, time.Time{}
 	checked := t.clock.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, period) {
 		now := t.clock.Now()
 		if now.Sub(checked) > period+minPause {
 			stopped = now

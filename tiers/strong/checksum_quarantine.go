@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
@@ -112,7 +113,7 @@ func (q *quarantine) run(ctx context.Context) {
 	for {
 		// Repeat these steps, because requests may have been in flight.
 		t.timeouts.failOverdue(time.Now())
-		t.feeds.feeder.End(t.diverged())
+		t.feeder.End(t.diverged())
 		handoverCtx, cancel := context.WithTimeout(ctx, t.cfg.Patience)
 		if err := t.Handover(handoverCtx); err != nil && ctx.Err() == nil {
 			t.log.Warn("this quarantined member failed to transfer leadership; retrying", "err", err)
@@ -135,10 +136,8 @@ func (q *quarantine) save(ctx context.Context) {
 			return
 		}
 		q.t.log.Error("failed to save this member's quarantine; retrying", "err", err)
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, checksumInterval*q.t.cfg.Heartbeat) != nil {
 			return
-		case <-time.After(checksumInterval * q.t.cfg.Heartbeat):
 		}
 	}
 }

@@ -354,7 +354,7 @@ func (el *elections) collectPreVotes(
 ) map[string]preVote {
 	begun, moved, replies := time.Now(), el.lead.changed(), make(chan reply, len(others))
 	for _, v := range others {
-		el.peers.Get(v).Go(methodPreVote, nil, func(b []byte, err error) { replies <- reply{v, b, err} })
+		el.request(v, methodPreVote, nil, replies)
 	}
 	timeout := time.NewTimer(el.cfg.stallTimeout())
 	defer timeout.Stop()

@@ -98,14 +98,7 @@ type receivedSurvey struct {
 
 // run measures the distances and, on the leader, applies the rule, until ctx is canceled.
 func (p *placement) run(ctx context.Context) {
-	tick := align.NewTicker(pingInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, pingInterval) {
 		p.unsent.Store(p.ownSurvey())
 		target := p.chooseSuccessor()
 		p.pingPeers(p.loaded())

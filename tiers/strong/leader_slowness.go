@@ -71,16 +71,9 @@ func (e *engine) peerTimeout() time.Duration { return e.extended(10 * e.cfg.Hear
 // A slow transfer or disk shows as a busy follower, and is no reason for an election. The leader
 // has the longest log, so it must stay out of the next election; see unfit.
 func (el *elections) monitorCommits(ctx context.Context) {
-	tick := align.NewTicker(el.cfg.Heartbeat)
-	defer tick.Stop()
 	var committed uint64
 	var stalled time.Duration // counts ticks, so that a pause of this process does not count
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, el.cfg.Heartbeat) {
 		term, previous := el.raft.CurrentTerm(), committed
 		if !el.isLeader() {
 			stalled = 0

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
@@ -67,10 +67,8 @@ func (m *members) retryRecommit(ctx context.Context) {
 			return
 		}
 		m.log.Debug("failed to recommit the Raft configuration; retrying", "err", err)
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, m.cfg.Heartbeat) != nil {
 			return
-		case <-time.After(m.cfg.Heartbeat):
 		}
 	}
 }
@@ -99,10 +97,8 @@ func (m *members) awaitCaughtUp(ctx context.Context, name string) error {
 		if err == nil && s.Applied >= goal {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, m.cfg.Heartbeat/2) != nil {
 			return errors.Join(ctxerr.Of(ctx), err)
-		case <-time.After(m.cfg.Heartbeat / 2):
 		}
 	}
 }

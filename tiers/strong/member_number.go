@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
 )
@@ -123,10 +124,8 @@ func (r *registration) seekAdmission(ctx context.Context) {
 			return
 		}
 		r.log.Info("waiting to be admitted to the cluster", "asked", who, "answer", err)
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, r.cfg.Heartbeat/2) != nil {
 			return
-		case <-time.After(r.cfg.Heartbeat / 2):
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (t *Tier) MayConfigure(caller []tiers.Identity) bool { return t.tree.MayCon
 func (t *Tier) SetRemoved(removed bool) {
 	if was := t.removed.Swap(removed); removed && !was {
 		t.timeouts.failOverdue(time.Now())
-		t.feeds.feeder.End(t.unavailable())
+		t.feeder.End(t.unavailable())
 	}
 }
 

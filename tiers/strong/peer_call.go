@@ -17,7 +17,7 @@ func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
 	replies := make(chan reply, 1)
-	e.peers.Get(name).Go(method, body, func(b []byte, err error) { replies <- reply{name, b, err} })
+	e.request(name, method, body, replies)
 	timeout := time.NewTimer(e.peerTimeout())
 	defer timeout.Stop()
 	select {
@@ -38,6 +38,11 @@ type reply struct {
 	err  error
 }
 
+// request sends an RPC whose reply goes to a channel with enough capacity.
+func (e *engine) request(name string, method byte, body []byte, replies chan<- reply) {
+	e.peers.Get(name).Go(method, body, func(b []byte, err error) { replies <- reply{name, b, err} })
+}
+
 // callQuorum sends an RPC to all other voters and returns nil as soon as the callback has accepted
 // responses from a quorum. This member counts toward the quorum if it is a voter. The callback is
 // never called concurrently. callQuorum fails when the optional channel is closed to signal a
@@ -55,7 +60,7 @@ func (e *engine) callQuorum(
 
 	replies := make(chan reply, len(voters))
 	for _, v := range voters {
-		e.peers.Get(v).Go(method, body, func(b []byte, err error) { replies <- reply{v, b, err} })
+		e.request(v, method, body, replies)
 	}
 
 	timeout := time.NewTimer(e.peerTimeout())

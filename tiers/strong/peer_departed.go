@@ -15,15 +15,8 @@ const departureInterval = 10 * time.Second
 // ctx is canceled. A member must be absent in two consecutive checks, because the leader contacts a
 // new member shortly before it adds it.
 func (t *Tier) releaseDeparted(ctx context.Context) {
-	tick := align.NewTicker(departureInterval)
-	defer tick.Stop()
 	var absent []string
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, departureInterval) {
 		before, servers := absent, serversOf(t.configuration())
 		absent = slices.DeleteFunc(append(t.peers.Names(), t.transport.Dialed()...), func(name string) bool {
 			// A member that is catching up may not have the configuration that lists its leader.

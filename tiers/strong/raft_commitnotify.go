@@ -90,12 +90,7 @@ func (n *notifier) committed(l *raft.Log, term uint64) {
 
 // run sends the latest commit notification to all other members until ctx is canceled.
 func (n *notifier) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.wake:
-		}
+	for n.wake.Wait(ctx) == nil {
 		body := n.last.Load().append(nil)
 		for _, s := range n.configuration().Servers {
 			if name := string(s.ID); name != n.cfg.Name {
@@ -108,12 +103,7 @@ func (n *notifier) run(ctx context.Context) {
 // wakeReplication appends an empty entry whenever replication to a follower has left entries
 // unsent, until ctx is canceled. On an idle cluster, Raft would continue only after CommitTimeout.
 func (n *notifier) wakeReplication(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.lagging:
-		}
+	for n.lagging.Wait(ctx) == nil {
 		// Do not wait for the commit, which may itself depend on the lagging follower.
 		if b, err := encode(&tree.Entry{At: n.cfg.Clock().UnixMilli()}, 0); err == nil {
 			n.appendEntry(b)

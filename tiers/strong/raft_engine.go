@@ -110,12 +110,10 @@ func (e *engine) commitIndex() uint64 {
 
 // lastIndex returns the index of the last Raft log entry, or 0 before Raft starts.
 func (e *engine) lastIndex() uint64 {
-	select {
-	case <-e.started:
-		return e.raft.LastIndex()
-	default:
+	if !e.isRunning() {
 		return 0
 	}
+	return e.raft.LastIndex()
 }
 
 func (e *engine) epoch() epoch {

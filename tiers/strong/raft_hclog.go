@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log" //nolint:depguard // hclog's interface names it
 	"log/slog"
 	"net"
 	"slices"
@@ -20,14 +18,16 @@ import (
 
 // hcLog adapts an slog.Logger to the hclog.Logger interface of HashiCorp's libraries.
 type hcLog struct {
+	hclog.Logger // a null logger, for the methods that the libraries do not call
+
 	l     *slog.Logger
 	name  string
-	args  []any
 	dedup *logDeduper // shared with all derived loggers
 }
 
 func newHCLog(l *slog.Logger) hclog.Logger {
-	return &hcLog{l: l, dedup: &logDeduper{last: make(map[string]time.Time)}}
+	dedup := &logDeduper{last: make(map[string]time.Time)}
+	return &hcLog{Logger: hclog.NewNullLogger(), l: l, dedup: dedup}
 }
 
 // logDeduper remembers recent log messages. While a member is unreachable, Raft logs the same
@@ -111,39 +111,17 @@ func (h *hcLog) Info(msg string, args ...any)  { h.Log(hclog.Info, msg, args...)
 func (h *hcLog) Warn(msg string, args ...any)  { h.Log(hclog.Warn, msg, args...) }
 func (h *hcLog) Error(msg string, args ...any) { h.Log(hclog.Error, msg, args...) }
 
-func (h *hcLog) enabled(l slog.Level) bool { return h.l.Enabled(context.Background(), l) }
-func (h *hcLog) IsTrace() bool             { return false }
-func (h *hcLog) IsDebug() bool             { return h.enabled(slog.LevelDebug) }
-func (h *hcLog) IsInfo() bool              { return h.enabled(slog.LevelDebug) }
-func (h *hcLog) IsWarn() bool              { return h.enabled(slog.LevelWarn) }
-func (h *hcLog) IsError() bool             { return h.enabled(slog.LevelError) }
-func (h *hcLog) ImpliedArgs() []any        { return h.args }
-func (h *hcLog) Name() string              { return h.name }
-func (h *hcLog) SetLevel(hclog.Level)      {}
-func (h *hcLog) GetLevel() hclog.Level     { return hclog.Debug }
-
 func (h *hcLog) With(args ...any) hclog.Logger {
-	return &hcLog{
-		l: h.l.With(args...), name: h.name, dedup: h.dedup,
-		args: append(h.args[:len(h.args):len(h.args)], args...),
-	}
+	derived := *h
+	derived.l = h.l.With(args...)
+	return &derived
 }
 
 func (h *hcLog) Named(name string) hclog.Logger {
 	if h.name != "" {
 		name = h.name + "." + name
 	}
-	return h.ResetNamed(name)
-}
-
-func (h *hcLog) ResetNamed(name string) hclog.Logger {
-	return &hcLog{l: h.l, name: name, args: h.args, dedup: h.dedup}
-}
-
-func (h *hcLog) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return slog.NewLogLogger(h.l.Handler(), slog.LevelDebug)
-}
-
-func (h *hcLog) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
-	return h.StandardLogger(o).Writer()
+	derived := *h
+	derived.name = name
+	return &derived
 }

@@ -11,25 +11,19 @@ import (
 
 var _ tiers.Feeder = (*Tier)(nil)
 
-// feeds serves change feeds, from which agents update their caches.
-type feeds struct {
-	e      *engine
-	feeder *feed.Feeder
-}
-
 // Feed opens a stream of the changes that this member applies to a subtree, from which an agent
 // updates its cache. A reader resumes from a zxid, so it can continue at any other member. After
 // startup, the feed delivers nothing until the member has caught up or serves its saved state.
-func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	if f.e.removed.Load() || f.e.diverged() != nil {
-		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: f.e.unavailable()}
+func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if t.removed.Load() || t.diverged() != nil {
+		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: t.unavailable()}
 	}
-	return f.feeder.Feed(q)
+	return t.feeder.Feed(q)
 }
 
-func newFeeds(t *Tier) *feeds {
+func newFeeder(t *Tier) *feed.Feeder {
 	var order atomic.Uint64 // cached hash of the cluster's secret, which never changes
-	return &feeds{t.engine, feed.New(feed.Options{
+	return feed.New(feed.Options{
 		Tree: t.tree, Fresh: t.CaughtUp, Saved: t, Order: func() uint64 {
 			if order.Load() == 0 {
 				if key := t.tree.Key(); key != nil {
@@ -39,5 +33,5 @@ func newFeeds(t *Tier) *feeds {
 			}
 			return order.Load()
 		},
-	})}
+	})
 }

@@ -142,8 +142,8 @@ func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 			for seed := uint64(0); seed < 5 && !found; seed++ {
 				faketime.Test(t, func(t *testing.T) {
 					found = len(runFeedScenario(t, seed, func(x *Tier) {
-						x.feeds.feeder.Close()
-						x.feeds.feeder = feed.New(inject(x))
+						x.feeder.Close()
+						x.feeder = feed.New(inject(x))
 					})) > 0
 				})
 			}

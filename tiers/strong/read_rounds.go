@@ -114,7 +114,7 @@ func (r *readRounds) add(w roundWaiter) {
 	r.mu.Lock()
 	r.waiting = append(r.waiting, w)
 	r.mu.Unlock()
-	r.signal()
+	r.wake.Set()
 }
 
 // joinGroup adds a Read call to the group that shares the next ReadIndex round. If the boolean is
@@ -136,7 +136,7 @@ func (r *readRounds) joinGroup() (c *readGroup, alone bool, err error) {
 		return c, true, nil
 	}
 	r.nextGroup = c
-	r.signal()
+	r.wake.Set()
 	return c, false, nil
 }
 
@@ -144,10 +144,6 @@ func (r *readRounds) endRound() {
 	r.mu.Lock()
 	r.inFlight--
 	r.mu.Unlock()
-}
-
-func (r *readRounds) signal() {
-	r.wake.Set()
 }
 
 // maxReadGathering ends yieldForMoreReads. In a busy application, each yield takes so long that
@@ -376,27 +372,20 @@ func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 // It also accounts for system suspend. That check happens here rather than on every read, because
 // reading the clock costs as much as a read.
 func (r *readRounds) stayFresh(ctx context.Context) {
-	tick := align.NewTicker(r.cfg.FreshInterval)
-	defer tick.Stop()
 	slept := r.cfg.sleepClock.Slept()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			if total := r.cfg.sleepClock.Slept(); total > slept {
-				r.fresh.addSleep(total - slept)
-				r.quorums.addSleep(total - slept)
-				slept = total
-			}
-			if age, known := r.fresh.age(); known && age < r.cfg.FreshInterval {
-				continue
-			}
-			if r.lastSucceeded.Load() {
-				r.refreshDue.Set()
-			} else {
-				r.refreshWithRetries(now)
-			}
+	for now := range align.Ticks(ctx, r.cfg.FreshInterval) {
+		if total := r.cfg.sleepClock.Slept(); total > slept {
+			r.fresh.addSleep(total - slept)
+			r.quorums.addSleep(total - slept)
+			slept = total
+		}
+		if age, known := r.fresh.age(); known && age < r.cfg.FreshInterval {
+			continue
+		}
+		if r.lastSucceeded.Load() {
+			r.refreshDue.Set()
+		} else {
+			r.refreshWithRetries(now)
 		}
 	}
 }

@@ -125,7 +125,7 @@ func (r *roundRunner) finish(ctx context.Context, x *round) {
 	case <-x.moved:
 	case <-time.After(r.cfg.Heartbeat / 4):
 	}
-	r.signal()
+	r.wake.Set()
 }
 
 // abandonOpen fails the groups of all open rounds with err, and requeues their waiters. It returns

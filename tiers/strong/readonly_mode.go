@@ -139,14 +139,7 @@ func (s *silenceTimer) tick(now time.Time, contacted bool) time.Duration {
 // member lags. It returns when ctx is canceled.
 func (m *readOnlyMode) run(ctx context.Context) {
 	s := silenceTimer{every: min(m.cfg.ReadOnlyAfter/10, m.cfg.Patience/10), last: time.Now()}
-	tick := align.NewTicker(s.every)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, s.every) {
 		now := time.Now()
 		confirmed := m.takeConfirmed()
 		lagging := m.lag.check(confirmed, m.disk.Unfit() != nil)

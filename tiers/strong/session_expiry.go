@@ -54,17 +54,10 @@ func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 
 // run periodically expires timed-out sessions until ctx is canceled.
 func (x *expiry) run(ctx context.Context) {
-	tick := align.NewTicker(x.cfg.TouchInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			for x.leaderTerm() != 0 && x.expireBatch(ctx) {
-			}
-			x.cfg.Expiries.Flush(x.log)
+	for range align.Ticks(ctx, x.cfg.TouchInterval) {
+		for x.leaderTerm() != 0 && x.expireBatch(ctx) {
 		}
+		x.cfg.Expiries.Flush(x.log)
 	}
 }
 
@@ -234,10 +227,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 	}
 	replies := make(chan reply, len(voters))
 	for _, v := range voters {
-		x.peers.Get(v).Go(methodLastSeen, body, func(b []byte,
-			err error) {
-			replies <- reply{v, b, err}
-		})
+		x.request(v, methodLastSeen, body, replies)
 	}
 
 	timeout := time.NewTimer(x.peerTimeout())

@@ -270,9 +270,7 @@ func (h *heartbeats) renew(
 	}
 	replies := make(chan reply, 2*len(voters))
 	for _, v := range voters {
-		h.peers.Get(v).Go(methodHeartbeats, body, func(b []byte, err error) {
-			replies <- reply{v, b, err}
-		})
+		h.request(v, methodHeartbeats, body, replies)
 	}
 	expected := len(voters) + h.relayToLeader(voters, body, replies)
 	var counted []string // the leader can respond on several paths

@@ -38,10 +38,30 @@ func sessionOf(s *tree.SessionInfo) Session {
 
 // observers holds the session callbacks, which run on the goroutine that applies the log.
 type observers struct {
-	mu          sync.Mutex
-	onEnd       []func(tiers.SessionID) // guarded by mu
-	onMove      []func(Session)         // guarded by mu
-	onTerminate []func(tiers.SessionID) // guarded by mu
+	onEnd, onTerminate callbacks[tiers.SessionID]
+	onMove             callbacks[Session]
+}
+
+// callbacks is a list of functions that is safe for concurrent use.
+type callbacks[T any] struct {
+	mu   sync.Mutex
+	list []func(T) // guarded by mu
+}
+
+func (c *callbacks[T]) add(f func(T)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.list = append(c.list, f)
+}
+
+// call passes x to each function, without holding the lock.
+func (c *callbacks[T]) call(x T) {
+	c.mu.Lock()
+	list := c.list
+	c.mu.Unlock()
+	for _, f := range list {
+		f(x)
+	}
 }
 
 // observe subscribes to the session changes of the tree t. It updates the recorded heartbeat times
@@ -50,30 +70,15 @@ func observe(t *tree.Tree, times *sessionTimes) *observers {
 	o := new(observers)
 	t.OnSessionEnd(func(id tiers.SessionID) {
 		times.forget(id)
-		o.mu.Lock()
-		fs := o.onEnd
-		o.mu.Unlock()
-		for _, f := range fs {
-			f(id)
-		}
+		o.onEnd.call(id)
 	})
 	t.OnSessionTerminate(func(id tiers.SessionID) {
 		times.markTerminating(id)
-		o.mu.Lock()
-		fs := o.onTerminate
-		o.mu.Unlock()
-		for _, f := range fs {
-			f(id)
-		}
+		o.onTerminate.call(id)
 	})
 	t.OnSessionMove(func(s tree.SessionInfo) {
 		times.observe(s.ID, time.Now())
-		o.mu.Lock()
-		fs := o.onMove
-		o.mu.Unlock()
-		for _, f := range fs {
-			f(sessionOf(&s))
-		}
+		o.onMove.call(sessionOf(&s))
 	})
 	return o
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 
 	"github.com/hashicorp/raft"
@@ -33,11 +32,10 @@ func openStores(c *Config, network peernet.Network) (*Stores, error) {
 		return nil, fmt.Errorf("strong: %w", withRemedy(err))
 	}
 	return &Stores{
-		Log: s.Log, Stable: s.Stable, Snapshots: s.Snapshots,
-		Reopen: s.Reopen, Closers: []io.Closer{s},
+		Log: s.Log, Stable: s.Stable, Snapshots: s.Snapshots, Reopen: s.Reopen,
 		Probe: func() error { return storage.Probe(disk, c.Dir) },
 
-		awaitRemovals: s.AwaitRemovals,
+		closer: s, awaitRemovals: s.AwaitRemovals,
 	}, nil
 }
 
@@ -85,13 +83,13 @@ func randomBelow(limit uint32) uint32 {
 }
 
 func (s *Stores) close() error {
-	var errs []error
-	for i := len(s.Closers) - 1; i >= 0; i-- {
-		if err := s.Closers[i].Close(); err != nil && !errors.Is(err, fs.ErrClosed) {
-			errs = append(errs, err)
-		}
+	if s.closer == nil {
+		return nil
 	}
-	return errors.Join(errs...)
+	if err := s.closer.Close(); !errors.Is(err, fs.ErrClosed) {
+		return err
+	}
+	return nil
 }
 
 // begin checks that the stores have lost no data, and assigns the incarnation for this start.

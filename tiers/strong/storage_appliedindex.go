@@ -25,15 +25,8 @@ type indexRecorder struct {
 // run periodically saves the applied index until ctx is canceled. It has its own goroutine so that
 // a stalled disk blocks nothing else.
 func (r *indexRecorder) run(ctx context.Context) {
-	tick := align.NewTicker(r.cfg.Patience / 10)
-	defer tick.Stop()
 	var last time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, r.cfg.Patience/10) {
 		// The stable store runs one write at a time, so let the vote of an election go first.
 		failed, _ := r.detector.leaderFailed(r.epoch(), time.Now())
 		electing := failed || r.epoch().leader == ""

@@ -136,15 +136,8 @@ func (m *memoryMonitor) resizeHistory(term uint64) error {
 
 // run updates the budget every heartbeat until ctx is canceled.
 func (m *memoryMonitor) run(ctx context.Context) {
-	tick := align.NewTicker(m.cfg.Heartbeat)
-	defer tick.Stop()
 	saved, warned := false, false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range align.Ticks(ctx, m.cfg.Heartbeat) {
 		m.budget.Review()
 		if term := m.leaderTerm(); term != 0 {
 			m.evaluate()

@@ -21,16 +21,9 @@ type timeouts struct {
 
 // run periodically fails overdue requests until ctx is canceled.
 func (to *timeouts) run(ctx context.Context) {
-	tick := align.NewTicker(to.cfg.Patience / 10)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			forwarded := to.failOverdue(now.Add(-to.patience()))
-			to.lag.recordOverdue(forwarded, to.peerTimeout())
-		}
+	for now := range align.Ticks(ctx, to.cfg.Patience/10) {
+		forwarded := to.failOverdue(now.Add(-to.patience()))
+		to.lag.recordOverdue(forwarded, to.peerTimeout())
 	}
 }
 

@@ -40,7 +40,7 @@ func TestLogReopensAfterFailedWrite(t *testing.T) {
 	defer d.Close()
 	mem := raft.NewInmemStore()
 	broken := &brokenLog{LogStore: mem}
-	l, err := NewLog(LogConfig{
+	l, err := newQuietLog(LogConfig{
 		Disk: d, Store: broken, Snapshots: raft.NewInmemSnapshotStore(),
 		Reopen: func() (raft.LogStore, error) { broken.broken = false; return broken, nil },
 		Leads:  func() bool { return false },
@@ -168,7 +168,7 @@ func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
 		store, _, snapshots := simdisk.New(1, time.Millisecond).Open()
-		l, err := NewLog(LogConfig{
+		l, err := newQuietLog(LogConfig{
 			Disk: d, Store: store, Snapshots: snapshots, Leads: func() bool { return false },
 		})
 		if err != nil {
@@ -210,7 +210,7 @@ func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
 
 // Raft compacts from index 0 if the log was empty when it read the first index.
 func TestCompactingEmptyLogSucceeds(t *testing.T) {
-	l, err := NewLog(LogConfig{
+	l, err := newQuietLog(LogConfig{
 		Disk:  New(time.Minute, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false }),
 		Store: raft.NewInmemStore(), Snapshots: raft.NewInmemSnapshotStore(),
 		Leads: func() bool { return false },

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"errors"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -22,7 +23,7 @@ import (
 func newLeaderLog(t *testing.T, d *simdisk.Disk) *Log {
 	t.Helper()
 	store, _, snapshots := d.Open()
-	l, err := NewLog(LogConfig{
+	l, err := newQuietLog(LogConfig{
 		Disk: newDisk(true), Store: store, Snapshots: snapshots, Leads: func() bool { return true },
 	})
 	if err != nil {
@@ -182,7 +183,7 @@ func TestLogReportsConfigurationsAndTruncations(t *testing.T) {
 		var terms []uint64
 		truncations := 0
 		store, _, snapshots := simdisk.New(0, 0).Open()
-		l, err := NewLog(LogConfig{
+		l, err := newQuietLog(LogConfig{
 			Disk: newDisk(true), Store: store, Snapshots: snapshots, Leads: func() bool { return false },
 			Committed:  func() uint64 { return committed },
 			Configured: func(term uint64, _ raft.Configuration) { terms = append(terms, term) },
@@ -205,4 +206,22 @@ func TestLogReportsConfigurationsAndTruncations(t *testing.T) {
 			t.Errorf("DeleteRange = %v and reported %d truncations, want 1", err, truncations)
 		}
 	})
+}
+
+// newQuietLog is NewLog with functions that do nothing for those that c leaves out.
+func newQuietLog(c LogConfig) (*Log, error) {
+	c.Check = func([]byte) error { return nil }
+	c.Applied = func() uint64 { return math.MaxUint64 }
+	c.Ahead, c.Stored = func([]*raft.Log) {}, func(uint64) {}
+	c.Grew, c.Took = func(int) {}, func(time.Duration) {}
+	if c.Committed == nil {
+		c.Committed = func() uint64 { return 0 }
+	}
+	if c.Configured == nil {
+		c.Configured = func(uint64, raft.Configuration) {}
+	}
+	if c.Truncated == nil {
+		c.Truncated = func() {}
+	}
+	return NewLog(c)
 }

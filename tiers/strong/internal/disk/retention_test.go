@@ -10,7 +10,7 @@ import (
 // newFilledLog returns a log of 100 entries of 1 MiB, with a snapshot up to the given index.
 func newFilledLog(t *testing.T, leads bool, snapshot uint64) *Log {
 	t.Helper()
-	l, err := NewLog(LogConfig{
+	l, err := newQuietLog(LogConfig{
 		Disk: newDisk(leads), Store: raft.NewInmemStore(), Snapshots: raft.NewInmemSnapshotStore(),
 		Leads: func() bool { return leads },
 	})

@@ -165,7 +165,7 @@ func (b *Backlog) Submit(
 		if len(b.turns) == 0 {
 			b.lastProgress = time.Now()
 			b.busy.Store(true)
-			b.signal()
+			b.wake.Set()
 		}
 		b.turns = append(b.turns, l)
 	}
@@ -280,12 +280,8 @@ func (b *Backlog) Run(ctx context.Context) {
 // delayed ones.
 func (b *Backlog) Answered() {
 	if b.saturated.Load() || b.outbox.inFlightCost() >= minWindow {
-		b.signal()
+		b.wake.Set()
 	}
-}
-
-func (b *Backlog) signal() {
-	b.wake.Set()
 }
 
 // updateWindow measures the commit rate while the log is saturated, and derives from it how much

@@ -73,17 +73,12 @@ func (q *Queue) Add(b *tree.Batch) error {
 		q.group.arrivedLate(len(b.Txns))
 	}
 	q.mu.Unlock()
-	q.Signal()
+	q.wake.Set()
 	return nil
 }
 
 // Wake returns a channel that receives a value when there may be an entry to propose.
 func (q *Queue) Wake() <-chan struct{} { return q.wake }
-
-// Signal wakes the goroutine that proposes the queued transactions to Raft.
-func (q *Queue) Signal() {
-	q.wake.Set()
-}
 
 // Landed records that an entry has committed or failed, which allows the next entry to be proposed.
 func (q *Queue) Landed() {
@@ -95,7 +90,7 @@ func (q *Queue) Landed() {
 	waiting := len(q.queue) > 0
 	q.mu.Unlock()
 	if waiting {
-		q.Signal()
+		q.wake.Set()
 	}
 }
 
