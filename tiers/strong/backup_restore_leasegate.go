@@ -150,24 +150,22 @@ func (g *leaseGate) awaitLeases(
 
 // longestLease returns the longest timeout, up to limit, of a session that owns ephemeral znodes.
 func (g *leaseGate) longestLease(limit time.Duration) (longest time.Duration) {
-	g.tree.EachSession(func(s tree.SessionInfo) bool {
+	for s := range g.tree.EachSession {
 		if s.Ephemerals > 0 && s.Timeout <= limit {
 			longest = max(longest, s.Timeout)
 		}
-		return true
-	})
+	}
 	return longest
 }
 
 // holders returns the sessions that own ephemeral znodes and have a timeout in (above, limit],
 // longest first.
 func (g *leaseGate) holders(above, limit time.Duration) (all []tree.SessionInfo) {
-	g.tree.EachSession(func(s tree.SessionInfo) bool {
+	for s := range g.tree.EachSession {
 		if s.Ephemerals > 0 && s.Timeout > above && s.Timeout <= limit {
 			all = append(all, s)
 		}
-		return true
-	})
+	}
 	slices.SortFunc(all, func(a, b tree.SessionInfo) int {
 		return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(a.ID, b.ID))
 	})

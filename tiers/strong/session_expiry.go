@@ -143,14 +143,16 @@ func expiryReason(s *tree.SessionInfo) string {
 // as one log entry may expire. The boolean reports whether there may be more.
 func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
-	x.tree.EachSession(func(s tree.SessionInfo) bool {
+	for s := range x.tree.EachSession {
 		if x.timedOut(&s, now) {
 			due = append(due, s)
 			ephemerals += s.Ephemerals
 		}
 		more = len(due) == expiryLimit || ephemerals >= expiryEphemerals
-		return !more
-	})
+		if more {
+			break
+		}
+	}
 	return due, more
 }
 

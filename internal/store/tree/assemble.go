@@ -8,8 +8,6 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/strata-coord/strata/tiers"
 )
 
 // part is one chunk of a snapshot that is being decoded and loaded into a tree.
@@ -203,12 +201,10 @@ func (l *loader) finish() error {
 	if err := l.histories.finish(&l.content, l.own.isACL); err != nil {
 		return err
 	}
-	var err error
-	l.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
+	for id := range l.sessions.live.each {
 		if l.sessions.ended.has(id) {
-			err = fmt.Errorf("%w: session %v is recorded as both live and ended", ErrCorrupt, id)
+			return fmt.Errorf("%w: session %v is recorded as both live and ended", ErrCorrupt, id)
 		}
-		return err == nil
-	})
-	return err
+	}
+	return nil
 }

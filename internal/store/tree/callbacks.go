@@ -57,13 +57,12 @@ func (r *callbacks) drop() {
 // addSessionDiff queues notifications for the sessions that ended, were opened, moved to another
 // member or became terminating when one state of the tree replaced another.
 func (r *callbacks) addSessionDiff(old, now *content) {
-	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
+	for id := range old.sessions.live.each {
 		if now.sessions.get(id) == nil {
 			r.ended = append(r.ended, id)
 		}
-		return true
-	})
-	now.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+	}
+	for id, s := range now.sessions.live.each {
 		was := old.sessions.get(id)
 		if was == nil || was.since != s.since {
 			r.moved = append(r.moved, s.info(id))
@@ -71,7 +70,6 @@ func (r *callbacks) addSessionDiff(old, now *content) {
 		if s.terminating && (was == nil || !was.terminating) {
 			r.terminated = append(r.terminated, id)
 		}
-		return true
-	})
+	}
 	slices.Sort(r.ended)
 }

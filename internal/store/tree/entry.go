@@ -216,11 +216,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 		}
 	}
 	if fields >= enforceField {
-		enforced := uint64(0)
-		if e.EnforceQuota {
-			enforced = 1
-		}
-		b = appendUint(b, enforced)
+		b = appendFlag(b, e.EnforceQuota)
 	}
 	if fields >= standingsField {
 		b = appendArray(b, len(e.Standings))
@@ -240,7 +236,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 		}
 	}
 	if fields >= stageField {
-		b = appendMaybeStage(b, e.Stage)
+		b = appendStage(b, e.Stage)
 	}
 
 	if fields >= levelField {

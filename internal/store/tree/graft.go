@@ -143,16 +143,13 @@ func appendGraft(b []byte, g *Graft) []byte {
 	}
 	b = appendArray(appendBytes(appendArray(b, 2), g.Settings), len(g.Znodes))
 	for i := range g.Znodes {
-		z, isContainer := &g.Znodes[i], uint64(0)
-		if z.Container {
-			isContainer = 1
-		}
+		z := &g.Znodes[i]
 		b = appendString(appendArray(b, graftedFields), z.Path)
 		b = appendACL(appendBytes(b, z.Data), z.ACL)
 		b = appendInt(appendInt(b, z.Stat.Ctime), z.Stat.Mtime)
 		b = appendInt(appendInt(b, int64(z.Stat.Version)), int64(z.Stat.Aversion))
 		b = appendInt(appendInt(b, int64(z.Stat.Cversion)), int64(z.Stat.EphemeralOwner))
-		b = appendInt(appendUint(b, isContainer), z.TTL.Milliseconds())
+		b = appendInt(appendFlag(b, z.Container), z.TTL.Milliseconds())
 	}
 	return b
 }

@@ -63,7 +63,7 @@ func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 		return fmt.Errorf("%w: the snapshot's version histories have no end record", ErrCorrupt)
 	}
 	var err error
-	c.pasts.all.each(func(path string, p *pathHistory) bool {
+	for path, p := range c.pasts.all.each {
 		z, there := c.znodes.get(path)
 		there = there && z.kind() != ephemeral
 		matches := there != p.current.deleted && (!there || z.size() == p.current.size)
@@ -75,8 +75,10 @@ func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 			err = fmt.Errorf("%w: the version history of %q does not match the znode",
 				ErrCorrupt, path)
 		}
-		return err == nil
-	})
+		if err != nil {
+			break
+		}
+	}
 	for _, path := range l.stale {
 		c.pasts.remove(path)
 	}

@@ -29,14 +29,7 @@ func (t *Tree) OverLimit(txn *tiers.Txn) (tiers.Receipt, error) {
 		if err == nil {
 			continue
 		}
-		r := tiers.Receipt{Zxid: t.Zxid(), Results: make([]tiers.Result, len(txn.Ops))}
-		for j := range r.Results {
-			r.Results[j].Err = tiers.ErrNotTried
-			if j < i {
-				r.Results[j].Err = tiers.ErrRolledBack
-			}
-		}
-		r.Results[i].Err = err
+		r := tiers.Receipt{Zxid: t.Zxid(), Results: tiers.FailedResults(len(txn.Ops), i, err)}
 		return r, &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
 	}
 	return tiers.Receipt{}, nil

@@ -53,9 +53,9 @@ func (l *lossTracker) recordRemoved(c *changes) {
 // distinguish closed sessions from expired ones.
 func (l *lossTracker) recordMissed(old, now *content) {
 	budget := loss.MaxEntries
-	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+	for id, s := range old.sessions.live.each {
 		if now.sessions.get(id) != nil {
-			return true
+			continue
 		}
 		for path := range s.owned {
 			if z := old.znode(path); z != nil && !now.exists(path) {
@@ -63,11 +63,10 @@ func (l *lossTracker) recordMissed(old, now *content) {
 			}
 			budget--
 			if budget == 0 {
-				return false
+				return
 			}
 		}
-		return true
-	})
+	}
 }
 
 func (l *lossTracker) record(now *content, path string, z *state) {

@@ -96,10 +96,9 @@ func (b *Builder) Verify(live migration.Sessions) error {
 // of ended sessions that have not been deleted yet.
 func Export(t *Tree) *migration.Export {
 	x := &migration.Export{Zxid: t.zxid, Settings: t.settings, Sessions: make(migration.Sessions)}
-	t.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+	for id, s := range t.sessions.live.each {
 		x.Sessions[id] = s.timeout
-		return true
-	})
+	}
 	// convert fills in z, unless the znode is omitted.
 	convert := func(s *state, z *migration.Znode) bool {
 		*z = migration.Znode{

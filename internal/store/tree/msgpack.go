@@ -24,6 +24,14 @@ func appendArray(b []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, 0xdd), uint32(n))
 }
 
+// appendFlag appends a boolean as the integer 1 or 0.
+func appendFlag(b []byte, set bool) []byte {
+	if set {
+		return appendUint(b, 1)
+	}
+	return appendUint(b, 0)
+}
+
 func appendUint(b []byte, v uint64) []byte {
 	switch {
 	case v < 128:

@@ -64,7 +64,7 @@ func (w *writes) outcomeOf(
 // request ID.
 func (w *writes) searchID(session tiers.SessionID, id tiers.RequestID) requestSearch {
 	s := requestSearch{ids: []tiers.RequestID{id}}
-	w.outcomes.each(func(o *outcome) bool {
+	for o := range w.outcomes.each {
 		switch {
 		case o.session != session || o.request == 0:
 		case o.request == id:
@@ -72,8 +72,10 @@ func (w *writes) searchID(session tiers.SessionID, id tiers.RequestID) requestSe
 		case requestid.Precedes(o.request, id) && !o.fenced():
 			s.covered = true
 		}
-		return s.match == nil
-	})
+		if s.match != nil {
+			break
+		}
+	}
 	return s
 }
 
@@ -135,12 +137,11 @@ func (w *writes) searchXid(
 
 // xidHistory returns the records of a session that carry an xid, oldest first.
 func (w *writes) xidHistory(session tiers.SessionID) (history []*outcome) {
-	w.outcomes.each(func(o *outcome) bool {
+	for o := range w.outcomes.each {
 		if _, xid, _ := requestid.Split(o.request); o.session == session && requestid.IsXid(xid) {
 			history = append(history, o)
 		}
-		return true
-	})
+	}
 	slices.Reverse(history)
 	return history
 }

@@ -99,17 +99,16 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.sessions.ended = newEndedSet()
 	}
 	c.sessions.ended.addAll(old.sessions.ended)
-	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+	for id, s := range old.sessions.live.each {
 		if old.level < Level4 || len(s.owned) > 0 {
 			c.sessions.ended.add(id)
-			return true
+			continue
 		}
 		kept := *s
 		kept.owned = make(map[string]struct{})
 		c.sessions.ended.remove(id)
 		c.sessions.put(id, &kept)
-		return true
-	})
+	}
 
 	c.level, c.settings = old.level, old.settings
 	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.clone()
@@ -143,27 +142,25 @@ func (c *changes) inheritHistories(old *content) {
 		return
 	}
 	c.pasts.setRules(old.pasts.history)
-	take := func(path string, p *pathHistory) bool {
+	take := func(path string, p *pathHistory) {
 		c.pasts.put(path, &pathHistory{current: p.current, old: p.old, bytes: p.bytes})
-		return true
 	}
-	old.pasts.all.each(take)
-	saved.all.each(func(path string, p *pathHistory) bool {
+	for path, p := range old.pasts.all.each {
+		take(path, p)
+	}
+	for path, p := range saved.all.each {
 		if _, known := c.pasts.all.get(path); !known && !old.exists(path) {
 			take(path, p)
 		}
-		return true
-	})
-	old.znodes.each(func(path string, was stored) bool {
+	}
+	for path, was := range old.znodes.each {
 		c.trackChange(path, was)
-		return true
-	})
-	old.pasts.all.each(func(path string, _ *pathHistory) bool {
+	}
+	for path := range old.pasts.all.each {
 		if !old.exists(path) && c.exists(path) {
 			c.trackChange(path, stored{})
 		}
-		return true
-	})
+	}
 	c.recordVersions(Origin{}, &tiers.Txn{Note: "restored from a backup"})
 	c.reset()
 	c.pasts.prune(c.at, c.level)
@@ -171,7 +168,7 @@ func (c *changes) inheritHistories(old *content) {
 
 // updateAll lets f modify every znode. f must not change a znode's data, ACL or kind.
 func (c *content) updateAll(f func(path string, z *state)) {
-	c.znodes.each(func(path string, p stored) bool {
+	for path, p := range c.znodes.each {
 		var z state
 		c.unpack(path, p, &z)
 		f(path, &z)
@@ -187,8 +184,7 @@ func (c *content) updateAll(f func(path string, z *state)) {
 			c.trackCandidate(path, p.packed, now.packed)
 			c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, p)
 		}
-		return true
-	})
+	}
 }
 
 // supersede raises the zxids and versions of the restored znode z above those of w, the znode that

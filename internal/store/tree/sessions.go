@@ -73,10 +73,9 @@ func (s *sessions) put(id tiers.SessionID, x *session) (old *session) {
 
 // ids returns the IDs of the live sessions in ascending order.
 func (s *sessions) ids() (ids []tiers.SessionID) {
-	s.live.each(func(id tiers.SessionID, _ *session) bool {
+	for id := range s.live.each {
 		ids = append(ids, id)
-		return true
-	})
+	}
 	slices.Sort(ids)
 	return ids
 }

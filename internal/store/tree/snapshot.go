@@ -127,27 +127,27 @@ func magicOf(l Level) []byte {
 // encodeHead encodes the snapshot's header record and small tables, such as the member list. They
 // are not copy-on-write, so they must be encoded when the snapshot is taken.
 func (s *Snapshot) encodeHead(c *content) {
-	b := appendUint(appendArray(nil, recordFields[recordHead]), recordHead)
+	b := beginRecord(nil, recordHead)
 	b = appendBytes(appendInt(appendInt(b, int64(c.zxid)), c.at), c.key)
 	if c.level > FirstLevel {
-		b = appendUint(appendArray(b, recordFields[recordLevel]), recordLevel)
+		b = beginRecord(b, recordLevel)
 		b = appendBytes(appendUint(b, uint64(c.level)), c.settings)
 		s.heads++
 	}
 	if h := c.pasts.history; h != nil {
-		b = appendUint(appendArray(b, recordFields[recordHistory]), recordHistory)
+		b = beginRecord(b, recordHistory)
 		b = appendHistory(b, h)
 		s.heads++
 	}
 
 	for _, n := range slices.Sorted(maps.Keys(c.members)) {
 		m := c.members[n]
-		b = appendUint(appendArray(b, recordFields[recordMember]), recordMember)
+		b = beginRecord(b, recordMember)
 		b = appendBytes(appendString(appendUint(b, uint64(n)), m.Name), m.Identity[:])
 		s.tally.members++
 		s.heads++
 		if m.Rank != RankOwn {
-			b = appendUint(appendArray(b, recordFields[recordStanding]), recordStanding)
+			b = beginRecord(b, recordStanding)
 			b = appendUint(appendUint(b, uint64(n)), uint64(m.Rank))
 			s.heads++
 		}
@@ -156,13 +156,13 @@ func (s *Snapshot) encodeHead(c *content) {
 	// The loader checks earlier incarnations against the current ones, so those come first.
 	for _, n := range slices.Sorted(maps.Keys(c.writes.origins)) {
 		p := c.writes.origins[n]
-		b = appendUint(appendArray(b, recordFields[recordOrigin]), recordOrigin)
+		b = beginRecord(b, recordOrigin)
 		b = appendUint(appendUint(appendUint(b, uint64(n)), uint64(p.incarnation)), p.number)
 		s.tally.origins++
 	}
 	for _, n := range slices.Sorted(maps.Keys(c.writes.starts)) {
 		for _, p := range c.writes.starts[n] {
-			b = appendUint(appendArray(b, recordFields[recordStart]), recordStart)
+			b = beginRecord(b, recordStart)
 			b = appendUint(appendUint(appendUint(b, uint64(n)), uint64(p.incarnation)), p.number)
 			s.heads++
 		}
@@ -197,7 +197,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	c.write(magicOf(s.level))
 	c.buf, c.records = append(c.buf, s.head...), s.heads
 	for _, x := range slices.SortedFunc(maps.Keys(s.seals), sealKey.compare) {
-		b := appendUint(appendArray(c.buf, recordFields[recordPromise]), recordPromise)
+		b := beginRecord(c.buf, recordPromise)
 		b = appendOrigin(b, x.Origin, x.Number)
 		c.buf = appendUint(appendInt(b, int64(x.Session)), uint64(x.Request))
 		c.records++
@@ -209,16 +209,18 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		s.tally.sessions++
 		c.add(appendSession(c.buf, id, x))
 		if x.terminating {
-			b := appendUint(appendArray(c.buf, recordFields[recordTerminating]), recordTerminating)
+			b := beginRecord(c.buf, recordTerminating)
 			c.add(appendInt(b, int64(id)))
 		}
 	})
-	s.ended.runs(func(first, n uint64) bool {
+	for first, n := range s.ended.runs {
 		s.tally.ended += n
-		c.buf = appendUint(appendArray(c.buf, recordFields[recordEnded]), recordEnded)
+		c.buf = beginRecord(c.buf, recordEnded)
 		c.add(appendUint(appendUint(c.buf, first), n))
-		return c.err == nil
-	})
+		if c.err != nil {
+			break
+		}
+	}
 
 	// The znodes end with a flush, because Scan skips the chunks of histories as a whole.
 	s.writeOutcomes(c)
@@ -229,7 +231,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 
 	// The end record must be the only one in its chunk; see isLast.
-	c.buf = appendUint(appendArray(c.buf, recordFields[recordEnd]), recordEnd)
+	c.buf = beginRecord(c.buf, recordEnd)
 	all := &s.tally
 	for _, n := range []uint64{all.members, all.origins, all.sessions, all.ended, all.znodes} {
 		c.buf = appendUint(c.buf, n)
@@ -260,17 +262,13 @@ func (s *Snapshot) writeZnodes(c *chunker) {
 
 // writeOutcomes writes the window of recent transaction outcomes, oldest first.
 func (s *Snapshot) writeOutcomes(c *chunker) {
-	whole := uint64(0)
-	if s.outcomes.whole {
-		whole = 1
-	}
-	c.buf = appendUint(appendArray(c.buf, recordFields[recordWindow]), recordWindow)
-	c.buf = appendUint(appendUint(c.buf, s.outcomes.base), whole)
+	c.buf = beginRecord(c.buf, recordWindow)
+	c.buf = appendFlag(appendUint(c.buf, s.outcomes.base), s.outcomes.whole)
 	c.records++
 	for _, chunk := range s.outcomes.chunks {
 		for i := range chunk {
 			o := &chunk[i]
-			b := appendUint(appendArray(c.buf, recordFields[recordOutcome]), recordOutcome)
+			b := beginRecord(c.buf, recordOutcome)
 			b = appendOrigin(b, o.origin, o.number)
 			b = appendUint(appendInt(b, int64(o.session)), uint64(o.request))
 			b = appendString(appendInt(appendInt(b, int64(o.zxid)), o.at), o.path)
@@ -287,17 +285,22 @@ func (s *Snapshot) writePasts(c *chunker) {
 	walk(s.t, s.pasts.step, s.pasts.hash, c, untouched, func(path string, p *pathHistory) {
 		all++
 		room = p.current.pack(room[:0], "")
-		b := appendUint(appendArray(c.buf, recordFields[recordPast]), recordPast)
+		b := beginRecord(c.buf, recordPast)
 		c.add(appendUint(appendBytes(appendString(b, path), room), uint64(len(p.old))))
 		for _, f := range p.old {
 			formers++
-			b := appendUint(appendArray(c.buf, recordFields[recordFormer]), recordFormer)
+			b := beginRecord(c.buf, recordFormer)
 			c.add(f.appendTo(appendBytesHeader(b, f.encodedLen())))
 		}
 	})
-	b := appendUint(appendArray(c.buf, recordFields[recordPasts]), recordPasts)
+	b := beginRecord(c.buf, recordPasts)
 	c.add(appendUint(appendUint(b, all), formers))
 	c.flush(0)
+}
+
+// beginRecord appends the array header and the kind, with which every record begins.
+func beginRecord(b []byte, kind uint64) []byte {
+	return appendUint(appendArray(b, recordFields[kind]), kind)
 }
 
 // appendOrigin appends the encoded ID of a transaction: the member that submitted it, that member's
@@ -311,7 +314,7 @@ func appendSession(b []byte, id tiers.SessionID, s *session) []byte {
 	if s.claim != (claim{}) {
 		kind = recordClaimed
 	}
-	b = appendUint(appendArray(b, recordFields[kind]), kind)
+	b = beginRecord(b, kind)
 	b = appendInt(appendInt(b, int64(id)), s.timeout.Milliseconds())
 	b = appendUint(appendUint(b, uint64(s.host.Member)), uint64(s.host.Incarnation))
 	b = appendInt(b, int64(s.since))
@@ -322,7 +325,7 @@ func appendSession(b []byte, id tiers.SessionID, s *session) []byte {
 }
 
 func appendZnode(b []byte, path string, s stored) []byte {
-	b = appendUint(appendArray(b, recordFields[recordZnode]), recordZnode)
+	b = beginRecord(b, recordZnode)
 	return s.appendTo(appendBytesHeader(appendString(b, path), s.encodedLen()))
 }
 

@@ -196,14 +196,10 @@ func isLast(payload []byte) bool {
 		r.uint() == recordEnd && r.err == nil
 }
 
-func appendMaybeStage(b []byte, s *Stage) []byte {
+func appendStage(b []byte, s *Stage) []byte {
 	if s == nil {
 		return appendNil(b)
 	}
-	return appendStage(b, s)
-}
-
-func appendStage(b []byte, s *Stage) []byte {
 	flags := uint64(0)
 	if s.Last {
 		flags |= 1

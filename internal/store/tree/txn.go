@@ -115,11 +115,8 @@ func appendOp(b []byte, o *tiers.Op) []byte {
 		b = appendUint(b, uint64(o.Inherit))
 	}
 	if auto := o.AutoCreate; fields == autoCreateFields {
-		implicit := uint64(0)
-		if auto.Implicit {
-			implicit = 1
-		}
-		b = appendUint(appendUint(appendUint(b, uint64(auto.Levels)), uint64(auto.Inherit)), implicit)
+		b = appendUint(appendUint(b, uint64(auto.Levels)), uint64(auto.Inherit))
+		b = appendFlag(b, auto.Implicit)
 	}
 	return b
 }

@@ -204,13 +204,11 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 	switch {
 	case id.Number <= last:
 		x.Fate = tiers.FateForgotten
-		w.outcomes.each(func(o *outcome) bool {
+		for o := range w.outcomes.each {
 			if o.origin == from && o.number == id.Number {
-				x = o.public()
-				return false
+				return o.public()
 			}
-			return true
-		})
+		}
 	case over == startForgotten:
 		x.Fate = tiers.FateForgotten
 	case over == startOver || w.sealed(sealKey{Origin: from, Number: id.Number}):
