@@ -56,12 +56,11 @@ func (t *Tier) NewDelivery() *Delivery {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	d.held, d.empty = t.view.records.Known(), t.view.records.Len() == 0
-	t.view.records.All(func(r *crdt.Record) bool {
+	for r := range t.view.records.All {
 		if !d.held.Covers(r.Origin, r.Seq) {
 			d.held[r.Origin] = r.Seq
 		}
-		return true
-	})
+	}
 
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()

@@ -324,13 +324,13 @@ func (g *gossip) notifyChanged() {
 	g.moved.Set()
 }
 
-// forget removes a member from the known set unless it is alive, and reports whether it did so.
-func (g *gossip) forget(name string) bool {
+// forget removes a member from the known set unless it is alive.
+func (g *gossip) forget(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m, ok := g.known[name]
 	if !ok || m.State == Alive {
-		return false
+		return
 	}
 	if m.State == Dead {
 		g.t.recordEviction(m)
@@ -339,7 +339,6 @@ func (g *gossip) forget(name string) bool {
 	delete(g.known, name)
 	delete(g.departed, name)
 	g.notifyChanged()
-	return true
 }
 
 // members returns all known members, sorted by name.

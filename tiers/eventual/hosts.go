@@ -185,10 +185,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 	wrote = append(wrote, t.writer.expire(now)...)
 	wrote = append(wrote, t.writer.publishListChanges(h.rank, now)...)
 	wrote = append(wrote, t.writer.repeatTombstones(now)...)
-	for _, r := range wrote {
-		t.writer.commit(r)
-	}
-	t.publish(wrote)
+	t.commitAndPublish(wrote)
 	v.mu.Unlock()
 
 	for session, timeout := range list {
@@ -214,18 +211,10 @@ func (t *Tier) applyRegisterState(
 	switch turn := time.Duration(rank) * rankDelay; {
 	case away == 0:
 	case life == LifeEnded && away > turn:
-		for _, r := range v.ephemerals(session) {
-			if r.Host == host {
-				wrote = append(wrote, t.writer.tombstone(r, now))
-			}
-		}
+		wrote = t.tombstonesOn(host, session, now)
 	case life == LifeUnknown && t.cfg.Register.Decides():
-		for path := range v.owned.by(session) {
-			timeout := time.Duration(v.records.Of(path, session).Timeout) * time.Millisecond
-			if away > timeout+turn {
-				list = timeout
-			}
-			break // all records of a session have the same timeout
+		if timeout := v.timeoutOf(session); away > timeout+turn {
+			list = timeout
 		}
 	}
 	return wrote, list
@@ -315,14 +304,10 @@ func (t *Tier) hideEndedAt(path string) {
 // its records. The caller must hold view.mu.
 func (t *Tier) checkAbsentSession(
 	host crdt.Origin, session int64, away time.Duration, h *membership, now time.Time,
-) (wrote []*crdt.Record) {
+) []*crdt.Record {
 	v := t.view
 	hidden := v.hidden[host][session]
-	var timeout time.Duration
-	for path := range v.owned.by(session) {
-		timeout = time.Duration(v.records.Of(path, session).Timeout) * time.Millisecond
-		break // all records of a session have the same timeout
-	}
+	timeout := v.timeoutOf(session)
 	if hide := away > 0 && (hidden || away > timeout && h.majority); hide != hidden {
 		t.setHidden(host, session, hide)
 		t.log.Debug("hid or revealed a session's ephemeral znodes because its liveness changed",
@@ -333,10 +318,26 @@ func (t *Tier) checkAbsentSession(
 	if !hidden || host.Name != t.cfg.Name && (away < timeout+turn || !h.majority) {
 		return nil
 	}
-	for _, r := range v.ephemerals(session) {
+	return t.tombstonesOn(host, session, now)
+}
+
+// tombstonesOn returns tombstones for the ephemeral znodes that a session has on the given member.
+// The caller must hold view.mu.
+func (t *Tier) tombstonesOn(host crdt.Origin, session int64, now time.Time) (wrote []*crdt.Record) {
+	for _, r := range t.view.ephemerals(session) {
 		if r.Host == host {
 			wrote = append(wrote, t.writer.tombstone(r, now))
 		}
 	}
 	return wrote
+}
+
+// timeoutOf returns a session's timeout, or 0 if it has no ephemeral znodes. The caller must hold
+// v.mu.
+func (v *view) timeoutOf(session int64) time.Duration {
+	for path := range v.owned.by(session) {
+		// All records of a session have the same timeout.
+		return time.Duration(v.records.Of(path, session).Timeout) * time.Millisecond
+	}
+	return 0
 }

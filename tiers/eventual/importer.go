@@ -3,7 +3,6 @@ package eventual
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
@@ -86,9 +85,7 @@ func (m Importer) Write(znodes []Imported) error {
 		r.Data, r.Ctime, r.Mtime = z.Data, z.Stat.Ctime, z.Stat.Mtime
 		r.Version, r.Aversion = max(z.Stat.Version, 0), max(z.Stat.Aversion, 0)
 		r.Container, r.TTL = z.Container, z.TTL.Milliseconds()
-		if !slices.Equal(z.ACL, tiers.OpenACL) {
-			r.ACL = z.ACL
-		}
+		r.ACL = storedACL(z.ACL)
 		if r.Session = int64(z.Stat.EphemeralOwner); r.Session != 0 {
 			r.Epoch = r.Clock // supersedes the session's tombstones that only other members retain
 			r.Timeout = z.Timeout.Milliseconds()
@@ -129,12 +126,11 @@ func (m Importer) Clear(within func(path string) bool) {
 // liveRecords returns the records at the selected paths that are or may become visible. The caller
 // must hold v.mu.
 func (v *view) liveRecords(within func(path string) bool) (rs []*crdt.Record) {
-	v.records.All(func(r *crdt.Record) bool {
+	for r := range v.records.All {
 		if mayBeVisible(r) && within(r.Path) {
 			rs = append(rs, r)
 		}
-		return true
-	})
+	}
 	return rs
 }
 

@@ -99,12 +99,11 @@ func tombstoneData(r *crdt.Record) []byte {
 // hold v.mu.
 func (v *view) restoreLosses() {
 	var tombstones []*crdt.Record
-	v.records.All(func(r *crdt.Record) bool {
+	for r := range v.records.All {
 		if r.Deleted && v.znodes[r.Path] == nil && v.records.Get(r.Path) == r {
 			tombstones = append(tombstones, r)
 		}
-		return true
-	})
+	}
 	slices.SortFunc(tombstones, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
 	// Estimate how many siblings each expired znode had (tiers.Loss.Siblings) by counting every
 	// ephemeral sibling that was removed later. Service discovery keeps listing expired instances

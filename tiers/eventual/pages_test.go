@@ -34,7 +34,7 @@ func interruptedTransfer(t *testing.T) (c *cluster, holder, receiver *member) {
 		sender.Merge(&r)
 	}
 	var page message
-	page.records, page.known, page.more = sender.Delta(nil, 1)
+	page.records, page.known, page.more = sender.Delta(nil, nil, 1)
 	if err := c.syncWithScript(receiver, respondWith(page)); err == nil {
 		t.Fatal("sync = nil, want it to fail after the first page")
 	}
@@ -100,7 +100,7 @@ func TestInterruptedPullResumesAfterItsLastPage(t *testing.T) {
 				return nil, errors.New("interrupted")
 			}
 			page := message{revision: 1, incarnation: 1}
-			page.records, page.known, page.more = sender.Delta(request.known, 1)
+			page.records, page.known, page.more = sender.Delta(request.known, nil, 1)
 			return encode(&page)
 		}
 		err := c.withScriptedPeer(m, func(p *peer) (err error) {
@@ -141,12 +141,12 @@ func TestInterruptedPullStartsOverIfPeerMayHaveRestarted(t *testing.T) {
 					switch requests.Add(1) {
 					case 1:
 						page.incarnation = runs[0]
-						page.records, page.known, page.more = before.Delta(request.known, 1)
+						page.records, page.known, page.more = before.Delta(request.known, nil, 1)
 					case 2:
 						return nil, errors.New("interrupted")
 					default:
 						page.incarnation = runs[1]
-						page.records, page.known, page.more = after.Delta(request.known, 1)
+						page.records, page.known, page.more = after.Delta(request.known, nil, 1)
 					}
 					return encode(&page)
 				}

@@ -160,7 +160,7 @@ func TestRepeatedTombstoneKeepsLaterLoss(t *testing.T) {
 		s.collect(b)
 		s.now = s.now.Add(time.Minute)
 	}
-	page, _, _ := b.tier.view.records.Delta(a.tier.view.records.Known(), maxBatchBytes)
+	page, _, _ := b.tier.view.records.Delta(a.tier.view.records.Known(), nil, maxBatchBytes)
 	s.receive(c, page, nil)
 	if s.repeatTombstones(c) == 0 {
 		t.Fatal("c repeated no tombstone, want at least one")

@@ -128,10 +128,7 @@ func (t *Tier) reap(cutoff int64) (more bool) {
 		}
 		wrote = append(wrote, tombstones...)
 	}
-	for _, r := range wrote {
-		t.writer.commit(r)
-	}
-	t.publish(wrote)
+	t.commitAndPublish(wrote)
 	return more
 }
 

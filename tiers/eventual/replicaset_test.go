@@ -172,7 +172,7 @@ func (s *replicaSet) receive(m *replica, rs []*crdt.Record, learn crdt.Vector) {
 func (s *replicaSet) sync(to, from *replica) {
 	s.t.Helper()
 	s.history = append(s.history, to.name+" fetches "+from.name)
-	rs, known, _ := from.tier.view.records.Delta(to.tier.view.records.Known(), maxBatchBytes)
+	rs, known, _ := from.tier.view.records.Delta(to.tier.view.records.Known(), nil, maxBatchBytes)
 	s.receive(to, rs, known)
 }
 

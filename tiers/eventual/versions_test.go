@@ -243,7 +243,7 @@ func (m *member) writeAtLimits(t *testing.T, s boundary.Source) {
 func (m *member) checkRecordsDecode(t *testing.T, after crdt.Vector, when string) {
 	t.Helper()
 	m.tier.view.mu.RLock()
-	want, known, _ := m.tier.view.records.Delta(after, math.MaxInt)
+	want, known, _ := m.tier.view.records.Delta(after, nil, math.MaxInt)
 	m.tier.view.mu.RUnlock()
 	frame, err := appendFrame(nil, &message{records: want, known: known})
 	if err != nil {

@@ -208,8 +208,8 @@ func TestRecordsRelayedByOldReleaseAreFetchedAgain(t *testing.T) {
 	m := New()
 	m.MergeRelayed(&bare)
 	m.LearnRelayed(Vector{a.origin: 2})
-	if rs, _, _ := a.m.DeltaRelayed(m.Known(), m.Relayed(), 1<<20); len(rs) != 2 {
-		t.Errorf("DeltaRelayed() returned %d records, want 2", len(rs))
+	if rs, _, _ := a.m.Delta(m.Known(), m.Relayed(), 1<<20); len(rs) != 2 {
+		t.Errorf("Delta() returned %d records, want 2", len(rs))
 	}
 	pull(a.m, m, 1<<20, func() {})
 	if m.Of("/x", 1) != one || m.Of("/x", 2) != two {
@@ -219,8 +219,8 @@ func TestRecordsRelayedByOldReleaseAreFetchedAgain(t *testing.T) {
 	n := New()
 	old := Record{Path: "/y", Clock: 1, Origin: Origin{Name: "old", Incarnation: 1}, Seq: 1}
 	n.MergeRelayed(&old)
-	if rs, _, _ := n.DeltaRelayed(nil, Vector{old.Origin: 1}, 1<<20); len(rs) != 0 {
-		t.Errorf("DeltaRelayed() returned %d records, want 0", len(rs))
+	if rs, _, _ := n.Delta(nil, Vector{old.Origin: 1}, 1<<20); len(rs) != 0 {
+		t.Errorf("Delta() returned %d records, want 0", len(rs))
 	}
 	// A client's delete on a 0.1.0 member removes all older candidates.
 	n.Merge(one)

@@ -108,7 +108,7 @@ func (m *Map) Entries(origins iter.Seq[Origin]) (known, relayed, dropped Vector)
 	return known, relayed, dropped
 }
 
-// DeltaListed is like [Map.DeltaRelayed], but its results include only the origins that v lists,
+// DeltaListed is like [Map.Delta], but its results include only the origins that v lists,
 // and no summary of old runs.
 func (m *Map) DeltaListed(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	upTo = make(Vector, len(v))

@@ -23,7 +23,7 @@ func originStates(m *Map) map[Origin]map[string]bool {
 			add(o, name, n)
 		}
 	}
-	rs, _, _ := m.Delta(nil, math.MaxInt)
+	rs, _, _ := m.Delta(nil, nil, math.MaxInt)
 	for _, r := range rs {
 		add(r.Origin, "record", r.Seq, r.Whole)
 	}

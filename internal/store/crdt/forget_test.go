@@ -135,7 +135,7 @@ func TestPagesIncludeRunThatPrecedesForgottenOne(t *testing.T) {
 
 	cursor, received := NewCursor(nil), 0
 	for {
-		rs, upTo, more := m.Delta(cursor.At(), 1)
+		rs, upTo, more := m.Delta(cursor.At(), nil, 1)
 		cursor.Pass(rs, upTo)
 		received += len(rs)
 		if !more {
@@ -158,7 +158,7 @@ func TestRecordOfSummarizedRunDoesNotReturn(t *testing.T) {
 		t.Error("Merge resurrected a deleted record")
 	}
 	absent.Merge(deleted)
-	if rs, _, _ := absent.Delta(m.Known(), 1<<20); len(rs) != 0 {
+	if rs, _, _ := absent.Delta(m.Known(), nil, 1<<20); len(rs) != 0 {
 		t.Errorf("Delta() = %v, want no records", rs)
 	}
 }

@@ -392,13 +392,10 @@ func (m *Map) LearnRelayed(v Vector) { m.raiseAll(m.relayed, v) }
 // and sequence number. The result has about limit bytes at most, but at least one record if any is
 // missing. After merging a complete result, that member may pass upTo to [Map.Learn]. If the result
 // was truncated, the last return value is true; use a [Cursor] to fetch the rest.
-func (m *Map) Delta(v Vector, limit int) (rs []*Record, upTo Vector, more bool) {
-	return m.DeltaRelayed(v, nil, limit)
-}
-
-// DeltaRelayed is like Delta, but also takes the receiver's [Map.Relayed] vector. It omits the
-// records in the format of release 0.1.0 that the receiver already has according to that vector.
-func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
+//
+// relayed is that member's [Map.Relayed] vector. The result omits the records in the format of
+// release 0.1.0 that the member already has according to it.
+func (m *Map) Delta(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	upTo = m.Known()
 	rs, more = m.delta(slices.SortedFunc(maps.Keys(m.written), Origin.Compare), v, relayed, upTo, limit)
 	return rs, upTo, more

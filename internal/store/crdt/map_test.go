@@ -82,7 +82,7 @@ func TestMergeIsCommutativeAndIdempotent(t *testing.T) {
 func pull(from, to *Map, limit int, between func()) (n int) {
 	c := NewCursor(to.Known())
 	for {
-		rs, upTo, more := from.Delta(c.At(), limit)
+		rs, upTo, more := from.Delta(c.At(), nil, limit)
 		n += len(rs)
 		for _, x := range rs {
 			to.Merge(x)
@@ -162,7 +162,7 @@ func TestDeltaDoesNotResendPulledRecords(t *testing.T) {
 	if n := pull(a, b, 200, func() {}); n != 0 {
 		t.Errorf("second pull transferred %d records, want 0", n)
 	}
-	if rs, upTo, more := a.Delta(nil, 0); len(rs) != 1 || !more || upTo[rs[0].Origin] < rs[0].Seq {
+	if rs, upTo, more := a.Delta(nil, nil, 0); len(rs) != 1 || !more || upTo[rs[0].Origin] < rs[0].Seq {
 		t.Errorf("Delta(limit 0) = %d records up to %v, want one record, covered by the vector",
 			len(rs), upTo)
 	}

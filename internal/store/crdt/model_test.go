@@ -117,7 +117,7 @@ func TestDeltaStopsAtItsLimit(t *testing.T) {
 	}
 	size := m.Get("/1").Size()
 	for limit, want := range map[int]int{0: 1, 2 * size: 2, 5 * size: 5} {
-		rs, upTo, more := m.Delta(nil, limit)
+		rs, upTo, more := m.Delta(nil, nil, limit)
 		if len(rs) != want || upTo[o] != uint64(want) || more != (want < 5) {
 			t.Errorf("Delta with %d bytes = %d records, %v, %v; want %d", limit, len(rs), upTo, more, want)
 		}
