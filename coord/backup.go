@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/backupscan"
-	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -167,10 +166,15 @@ var (
 //
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // strata.ErrUnknownOutcome if the leader failed or ctx was canceled during the final step.
-func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
+func (n *Node) Restore(ctx context.Context, r io.Reader) (Restored, error) {
+	return n.restore(ctx, r, false)
+}
+
+// restore implements Restore and, if now is set, RestoreNow.
+func (n *Node) restore(ctx context.Context, r io.Reader, now bool) (_ Restored, err error) {
 	defer n.catchUpAgent(ctx, &err)
 	if n.forwards() {
-		q := forwardRequest{Op: forwardRestore, Force: restorewait.Limit(ctx) == restorewait.None}
+		q := forwardRequest{Op: forwardRestore, Force: now}
 		result, err := n.forward(ctx, q,
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
 		return result.Restored, err
@@ -186,7 +190,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	var saved *eventualBackup
 	inherited := m.inheritance.enabled()
-	done, err := m.strong.Restore(ctx, r, f, func(attachment []byte) (err error) {
+	done, err := m.strong.Restore(ctx, r, f, now, func(attachment []byte) (err error) {
 		if saved, err = decodeEventualBackup(attachment); err != nil {
 			return err
 		}
@@ -215,7 +219,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 // has passed, a holder may keep using a lock that another client has acquired. RestoreNow replaces
 // a restore that is still waiting.
 func (n *Node) RestoreNow(ctx context.Context, r io.Reader) (Restored, error) {
-	return n.Restore(restorewait.With(ctx, restorewait.None), r)
+	return n.restore(ctx, r, true)
 }
 
 // LockHolders returns the timeout of each session that [Node.Restore] would wait for: the owners of

@@ -110,11 +110,7 @@ func (s *forwardServer) execute(
 	case forwardRestore:
 		in := s.pipe(ctx).r
 		defer in.Close()
-		restore := n.Restore
-		if q.Force {
-			restore = n.RestoreNow
-		}
-		r.Restored, err = restore(ctx, in)
+		r.Restored, err = n.restore(ctx, in, q.Force)
 	case forwardRestoreSubtree:
 		in := s.pipe(ctx).r
 		defer in.Close()

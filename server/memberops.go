@@ -42,12 +42,18 @@ func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) err
 }
 
 // restore implements /v1/restore.
-func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Restored, error) {
+func (v *memberBackend) restore(
+	ctx context.Context, backup io.Reader, now bool,
+) (admin.Restored, error) {
 	node, err := v.opened()
 	if err != nil {
 		return admin.Restored{}, err
 	}
-	done, err := node.Restore(ctx, backup)
+	restore := node.Restore
+	if now {
+		restore = node.RestoreNow
+	}
+	done, err := restore(ctx, backup)
 	switch {
 	case errors.Is(err, coord.ErrBackup):
 		return admin.Restored{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)

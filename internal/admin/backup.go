@@ -14,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/audit"
 	"github.com/strata-coord/strata/internal/logqueue"
-	"github.com/strata-coord/strata/internal/restorewait"
 )
 
 // A client must read each chunk of a backup within a timeout, because a stalled download can block
@@ -119,8 +118,9 @@ type Restored struct {
 }
 
 // Restore replaces all znodes that Raft replicates with those of a backup. If the input is not a
-// valid backup, the error wraps [ErrBadRequest].
-type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
+// valid backup, the error wraps [ErrBadRequest]. It first waits for lock holders, unless
+// now is set.
+type Restore func(ctx context.Context, backup io.Reader, now bool) (Restored, error)
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
 // backup of any size. An invalid backup yields status 400.
@@ -144,13 +144,10 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 // it waits for, by default all.
 func (h handler) runRestore(r *http.Request) (Restored, error) {
 	wait := r.URL.Query().Get("wait")
-	limit, ok := map[string]time.Duration{
-		"": restorewait.All, "all": restorewait.All, "none": restorewait.None,
-	}[wait]
-	if !ok {
+	if wait != "" && wait != "all" && wait != "none" {
 		return Restored{}, fmt.Errorf("%w: wait=%q: want all or none", ErrBadRequest, wait)
 	}
-	return h.cfg.Restore(restorewait.With(r.Context(), limit), r.Body)
+	return h.cfg.Restore(r.Context(), r.Body, wait == "none")
 }
 
 // restorePlan serves GET /v1/restore, which lists the sessions that a restore would wait for.

@@ -38,7 +38,7 @@ func TestStalledRequestBodyClosesConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				h, err := admin.Handler(admin.Config{Status: leaderStatus,
-					Restore: func(_ context.Context, backup io.Reader) (admin.Restored, error) {
+					Restore: func(_ context.Context, backup io.Reader, _ bool) (admin.Restored, error) {
 						_, err := io.Copy(io.Discard, backup)
 						return admin.Restored{}, err
 					}})

@@ -91,7 +91,7 @@ func TestSnapshotAndRestoreCommandsStreamBackups(t *testing.T) {
 			_, err := io.WriteString(w, "the tree")
 			return err
 		},
-		Restore: func(_ context.Context, backup io.Reader) (Restored, error) {
+		Restore: func(_ context.Context, backup io.Reader, _ bool) (Restored, error) {
 			b, err := io.ReadAll(backup)
 			if restored = string(b); restored == "torn" {
 				err = errors.New("not a valid Strata backup")

@@ -43,7 +43,7 @@ func TestRestoreRequestsNeverIgnoreSubtreeParameters(t *testing.T) {
 		var log strings.Builder
 		h, err := admin.Handler(admin.Config{
 			Status: leaderStatus, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-			Restore: func(context.Context, io.Reader) (admin.Restored, error) {
+			Restore: func(context.Context, io.Reader, bool) (admin.Restored, error) {
 				t.Errorf("POST %s replaced the whole tree", c.target)
 				return admin.Restored{}, nil
 			},

@@ -5,23 +5,22 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"testing"
-	"time"
 
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/restorewait"
 )
 
 func TestRestoreParameterSelectsLockHolders(t *testing.T) {
-	const notCalled = -1
-	for query, want := range map[string]time.Duration{
-		"": restorewait.All, "?wait=all": restorewait.All, "?wait=none": restorewait.None,
+	const notCalled = "not called"
+	for query, want := range map[string]string{
+		"": "false", "?wait=all": "false", "?wait=none": "true",
 		"?wait=true": notCalled,
 	} {
-		var got time.Duration = notCalled
+		got := notCalled
 		h, err := admin.Handler(admin.Config{Status: leaderStatus,
-			Restore: func(ctx context.Context, _ io.Reader) (admin.Restored, error) {
-				got = restorewait.Limit(ctx)
+			Restore: func(_ context.Context, _ io.Reader, now bool) (admin.Restored, error) {
+				got = strconv.FormatBool(now)
 				return admin.Restored{}, nil
 			}})
 		if err != nil {
@@ -34,7 +33,7 @@ func TestRestoreParameterSelectsLockHolders(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if got != want {
-			t.Errorf("limit of a restore with %q = %v (status %d), want %v", query, got, w.Code, want)
+			t.Errorf("argument now of a restore with %q = %v (status %d), want %v", query, got, w.Code, want)
 		}
 		if want == notCalled && w.Code != http.StatusBadRequest {
 			t.Errorf("status of a restore with %q = %d, want 400", query, w.Code)

@@ -88,7 +88,7 @@ func (f *restoreFixture) stallAfter(m *member, steps int) *stalledRestore {
 // sendWithoutKeepalives sends one step for a sender whose keepalives do not arrive.
 func (f *restoreFixture) sendWithoutKeepalives(s *tree.Stage) {
 	f.t.Helper()
-	if err := f.follower.tier.restores.sendStep(f.t.Context(), s); err != nil {
+	if err := f.follower.tier.restores.sendStep(f.t.Context(), s, waitForAll); err != nil {
 		f.t.Fatalf("send step %d = %v, want success", s.Step, err)
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
@@ -19,6 +19,12 @@ import (
 
 // maxNamedHolders limits the number of sessions that a log message or an error names.
 const maxNamedHolders = 20
+
+// A restore waits for the lock holders whose session timeout is at most one of these limits.
+const (
+	waitForAll  time.Duration = math.MaxInt64
+	waitForNone time.Duration = 0
+)
 
 // leaseGate lets a backup restore end sessions without taking a lock from a client that still
 // believes it holds it (ADR 13). A client believes that during its lease: the period for which a
@@ -125,7 +131,7 @@ func (g *leaseGate) awaitLeases(
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes before restoring a backup: %w", err)
 	}
-	if skipped := g.holders(limit, restorewait.All); len(skipped) > 0 {
+	if skipped := g.holders(limit, waitForAll); len(skipped) > 0 {
 		e.log.Warn("the restore does not wait for these lock holders, which may keep using their locks",
 			"sessions", describeHolders(skipped))
 	}

@@ -336,11 +336,11 @@ func TestClosedLeaseGateDelaysOnlyEntriesThatGrantLease(t *testing.T) {
 
 func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
 	var rs restores
-	steps, err := rs.begin()
+	steps, err := rs.begin(waitForAll)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := rs.begin(); !errors.Is(err, ErrRestoring) {
+	if _, err := rs.begin(waitForAll); !errors.Is(err, ErrRestoring) {
 		t.Fatalf("begin during a restore = %v, want ErrRestoring", err)
 	}
 	other := steps.id
@@ -351,7 +351,7 @@ func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
 		t.Errorf("the restore received %d results, want only that of its own step", got)
 	}
 	rs.end()
-	if _, err := rs.begin(); err != nil {
+	if _, err := rs.begin(waitForAll); err != nil {
 		t.Errorf("begin after a restore = %v, want nil", err)
 	}
 }
@@ -359,9 +359,13 @@ func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
 // restoreSeekable calls Restore with r as its own spool, so that a test controls both passes over
 // the backup.
 func (t *Tier) restoreSeekable(ctx context.Context, r io.ReadSeeker) (Restored, error) {
+	return t.restoreSeekableNow(ctx, r, false)
+}
+
+func (t *Tier) restoreSeekableNow(ctx context.Context, r io.ReadSeeker, now bool) (Restored, error) {
 	spool := struct {
 		io.ReadSeeker
 		io.Writer
 	}{r, io.Discard}
-	return t.Restore(ctx, r, spool, func([]byte) error { return nil })
+	return t.Restore(ctx, r, spool, now, func([]byte) error { return nil })
 }

@@ -272,7 +272,7 @@ func TestPostponedSnapshotKeepsItsSpace(t *testing.T) {
 		}
 		for piece, err := range tree.Pieces(r) {
 			if err == nil {
-				err = tier.restores.sendStep(t.Context(), &tree.Stage{Data: piece})
+				err = tier.restores.sendStep(t.Context(), &tree.Stage{Data: piece}, waitForAll)
 			}
 			if err != nil {
 				t.Fatal(err)
