@@ -74,8 +74,7 @@ func agentHello(own *certs.Source) []byte {
 	if token == "" {
 		return []byte{byte(Agents)}
 	}
-	hello := binary.BigEndian.AppendUint16([]byte{byte(agentToken)}, uint16(len(token)))
-	return append(hello, token...)
+	return append([]byte{byte(agentToken)}, encodeText(token)...)
 }
 
 // tokenConn is an accepted stream from an agent that authenticated with a token.
@@ -158,17 +157,24 @@ func (p *Port) monitorToken(s secured, token, name string) tokenConn {
 	return tokenConn{s, name}
 }
 
-func readToken(r io.Reader) (string, error) {
+// readSized reads a message that is prefixed with its length in two bytes, and nothing beyond it. If
+// that length exceeds limit, it returns ErrFrame with the text tooLong, which has a verb for it.
+func readSized(r io.Reader, limit int, tooLong string) ([]byte, error) {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return "", err
+		return nil, err
 	}
-	n := binary.BigEndian.Uint16(size[:])
-	if n > certs.MaxToken {
-		return "", fmt.Errorf("%w: the agent's token is too long (%d bytes)", ErrFrame, n)
+	n := int(binary.BigEndian.Uint16(size[:]))
+	if n > limit {
+		return nil, fmt.Errorf("%w: %s", ErrFrame, fmt.Sprintf(tooLong, n))
 	}
-	token := make([]byte, n)
-	_, err := io.ReadFull(r, token)
+	b := make([]byte, n)
+	_, err := io.ReadFull(r, b)
+	return b, err
+}
+
+func readToken(r io.Reader) (string, error) {
+	token, err := readSized(r, certs.MaxToken, "the agent's token is too long (%d bytes)")
 	return string(token), err
 }
 
@@ -189,18 +195,8 @@ func readAcceptance(r io.Reader) error {
 
 // readText reads a handshake response of at most maxRefusal bytes.
 func readText(r io.Reader) (string, error) {
-	var size [2]byte
-	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return "", certs.Explain(err)
-	}
-	n := binary.BigEndian.Uint16(size[:])
-	if n > maxRefusal {
-		return "", fmt.Errorf("%w: the member's handshake response is too long (%d bytes)",
-			ErrFrame, n)
-	}
-	text := make([]byte, n)
-	_, err := io.ReadFull(r, text)
-	return string(text), err
+	text, err := readSized(r, maxRefusal, "the member's handshake response is too long (%d bytes)")
+	return string(text), certs.Explain(err)
 }
 
 // encodeText encodes a text in an agent's handshake. An empty response accepts the agent.
@@ -214,7 +210,7 @@ func refuse(c net.Conn, answer []byte) {
 	if _, err := c.Write(answer); err != nil {
 		return
 	}
-	if half, ok := c.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+	if half, ok := c.(halfCloser); ok && half.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, c, 64<<10) // also ends at the connection's deadline
 	}
 }

@@ -82,7 +82,7 @@ func (s secured) Close() error {
 // PeerCertificate returns the peer's verified certificate, or nil if it presented none or the
 // stream is plaintext.
 func PeerCertificate(c net.Conn) *x509.Certificate {
-	s, ok := c.(interface{ ConnectionState() tls.ConnectionState })
+	s, ok := c.(tlsConn)
 	if !ok {
 		return nil
 	}
@@ -94,6 +94,6 @@ func PeerCertificate(c net.Conn) *x509.Certificate {
 
 // insideTLS reports whether c uses TLS, whether or not the peer presented a certificate.
 func insideTLS(c net.Conn) bool {
-	_, inside := c.(interface{ ConnectionState() tls.ConnectionState })
+	_, inside := c.(tlsConn)
 	return inside
 }

@@ -28,7 +28,7 @@ type Client struct {
 	stop context.CancelFunc
 	work sync.WaitGroup
 
-	received byteCount     // see Received
+	received atomic.Int64  // see Received
 	latest   atomic.Uint64 // ID of the most recent call; written under mu
 	answered atomic.Uint64 // the highest ID of a call that has received a response
 	stall    stallSample
@@ -90,12 +90,17 @@ func (c *Client) Go(method byte, body []byte, done func([]byte, error)) {
 		}
 		return
 	}
+	c.enqueue(r)
+	c.mu.Unlock()
+}
+
+// enqueue adds r to the calls that wait for a connection, and starts to dial. Callers hold mu.
+func (c *Client) enqueue(r request) {
 	c.queued = append(c.queued, r)
 	if !c.dialing {
 		c.dialing = true
 		c.work.Go(c.connect)
 	}
-	c.mu.Unlock()
 }
 
 // maxOneWayBacklog is the number of unsent bytes above which Send and Post drop their messages.
@@ -109,21 +114,14 @@ func (c *Client) Send(method byte, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s := c.stream; s != nil {
-		if s.out.unsent() < maxOneWayBacklog {
-			// Ignore a failed send, because one-way messages are best effort.
-			s.out.send(frame{call: oneWayCall, method: method, body: body})
-		}
+		s.post(method, body) // one-way messages are best effort
 		return
 	}
 	if c.closed {
 		return
 	}
 	c.queued = slices.DeleteFunc(c.queued, func(r request) bool { return r.call == oneWayCall && r.method == method })
-	c.queued = append(c.queued, request{call: oneWayCall, method: method, body: body, done: func([]byte, error) {}})
-	if !c.dialing {
-		c.dialing = true
-		c.work.Go(c.connect)
-	}
+	c.enqueue(request{call: oneWayCall, method: method, body: body, done: func([]byte, error) {}})
 }
 
 // Post sends a one-way message, in order with the calls, without blocking. If the client is
@@ -132,8 +130,12 @@ func (c *Client) Send(method byte, body []byte) {
 func (c *Client) Post(method byte, body []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.stream
-	return s != nil && s.out.unsent() < maxOneWayBacklog &&
+	return c.stream != nil && c.stream.post(method, body)
+}
+
+// post sends a one-way message, unless the peer is not reading or the stream is closed.
+func (s *stream) post(method byte, body []byte) bool {
+	return s.out.unsent() < maxOneWayBacklog &&
 		s.out.send(frame{call: oneWayCall, method: method, body: body})
 }
 

@@ -1,9 +1,24 @@
 package peernet
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
+)
+
+// These are the optional methods of a stream. The standard library's connections have them too.
+type (
+	halfCloser  interface{ CloseWrite() error }
+	wrapperConn interface{ NetConn() net.Conn }
+	tlsConn     interface{ ConnectionState() tls.ConnectionState }
+)
+
+var (
+	_ halfCloser  = relayed{}
+	_ wrapperConn = (*peekedConn)(nil)
+	_ wrapperConn = (*verifiedConn)(nil)
+	_ tlsConn     = tokenConn{}
 )
 
 // Conns tracks connections that are handed to a library that does not reliably close them, so that

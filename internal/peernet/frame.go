@@ -276,24 +276,22 @@ func (w *writer) writeAll(b []byte) error {
 
 // end closes the connection after a write error, so that its reader fails too. Callers hold mu.
 func (w *writer) end() {
-	w.closed = true
-	w.late.Stop()
-	w.cond.Broadcast()
-	w.room.Broadcast()
+	w.shut()
 	w.c.Close()
 }
 
+// shut stops the goroutine and releases the blocked senders. Callers hold mu.
 func (w *writer) shut() {
-	w.mu.Lock()
 	w.closed = true
 	w.late.Stop()
 	w.cond.Broadcast()
 	w.room.Broadcast()
-	w.mu.Unlock()
 }
 
 // close stops the goroutine and waits for it; the connection must be closed already.
 func (w *writer) close() {
+	w.mu.Lock()
 	w.shut()
+	w.mu.Unlock()
 	<-w.done
 }

@@ -9,12 +9,10 @@ import (
 // It lets a caller distinguish a slow transfer from a stalled one.
 func (c *Client) Received() int64 { return c.received.Load() }
 
-// byteCount counts the bytes that its readers return.
-type byteCount struct{ atomic.Int64 }
-
+// countingReader counts the bytes that it returns.
 type countingReader struct {
 	io.Reader
-	count *byteCount
+	count *atomic.Int64
 }
 
 func (r countingReader) Read(b []byte) (int, error) {

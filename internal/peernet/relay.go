@@ -1,6 +1,7 @@
 package peernet
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/turns"
 )
 
@@ -94,22 +96,13 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for other agents on %s: %w", addr, err)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	r := &Relay{
 		opts: o, l: l, slots: make(chan struct{}, maxForwarded),
-		tls: newAcceptor(o.Turns, o.Certificates),
-		feeds: &listener{addr: l.Addr(), streams: make(chan net.Conn, backlog),
-			done: make(chan struct{})},
+		tls: newAcceptor(o.Turns, o.Certificates), feeds: newListener(l.Addr()),
 	}
-	r.busy.New = func() any {
-		b := make([]byte, busyBuffer)
-		return &b
-	}
-	if _, err := rand.Read(r.id[:]); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
+	r.busy.New = func() any { return new(make([]byte, busyBuffer)) }
+	rand.Read(r.id[:]) // never fails
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.work.Go(r.accept)
 	if o.Certificates != nil {
@@ -146,10 +139,7 @@ func (r *Relay) accept() {
 				return
 			}
 			r.opts.Logger.Warn("could not accept an agent's connection", "err", err)
-			select { // back off: the process has probably run out of file descriptors
-			case <-time.After(10 * time.Millisecond):
-			case <-r.ctx.Done():
-			}
+			_ = retry.Sleep(r.ctx, 10*time.Millisecond) // it has probably run out of file descriptors
 			continue
 		}
 		r.work.Go(func() {
@@ -299,7 +289,7 @@ func (r *Relay) admit(c net.Conn) error {
 func (r *Relay) join(a, b net.Conn) {
 	carry := func(to, from net.Conn) {
 		err := r.carry(to, from)
-		half, ok := to.(interface{ CloseWrite() error })
+		half, ok := to.(halfCloser)
 		if err == nil && ok && half.CloseWrite() == nil &&
 			to.SetReadDeadline(time.Now().Add(halfCloseTimeout)) == nil {
 			return
@@ -387,7 +377,7 @@ type relayed struct{ net.Conn }
 
 // CloseWrite closes the sending side, if the underlying connection supports that.
 func (c relayed) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+	if half, ok := c.Conn.(halfCloser); ok {
 		return half.CloseWrite()
 	}
 	return errors.ErrUnsupported
@@ -400,7 +390,7 @@ func Relayed(c net.Conn) bool {
 		if _, ok := c.(relayed); ok {
 			return true
 		}
-		inner, ok := c.(interface{ NetConn() net.Conn })
+		inner, ok := c.(wrapperConn)
 		if !ok {
 			return false
 		}

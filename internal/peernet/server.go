@@ -2,6 +2,7 @@ package peernet
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -44,9 +45,7 @@ type Server struct {
 
 // Serve starts serving the given methods on the connections that l accepts.
 func Serve(l net.Listener, methods map[byte]Method, log *slog.Logger) *Server {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	s := &Server{l: l, methods: methods, log: log, conns: make(map[net.Conn]struct{})}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.work.Go(func() {

@@ -57,7 +57,7 @@ func setUserTimeout(c syscall.RawConn, d time.Duration) error {
 // because its disk is slow.
 func adjustUserTimeout(c net.Conn, d time.Duration) {
 	for {
-		outer, ok := c.(interface{ NetConn() net.Conn })
+		outer, ok := c.(wrapperConn)
 		if !ok {
 			break
 		}
