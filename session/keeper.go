@@ -20,7 +20,8 @@ import (
 const closeTimeout = 2 * time.Second
 
 // Keeper manages the sessions that one process opens in a session table, and closes them together.
-// Its methods are safe for concurrent use.
+// Nodes and agents use one for their Session and NewSession methods, so an application rarely needs
+// its own. Its methods are safe for concurrent use.
 type Keeper struct {
 	host  string // the kind of node, such as "agent", for error messages
 	tier  tiers.Tier

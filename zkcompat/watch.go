@@ -3,6 +3,8 @@ package zkcompat
 import (
 	"errors"
 
+	"github.com/strata-coord/strata/internal/watchremoval"
+
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -141,6 +143,8 @@ func (c *conn) removeWatches(s *slot, path string, scope tiers.Scope) bool {
 	}
 	return found
 }
+
+var _ watchremoval.Marker = (*conn)(nil)
 
 // MarkWatchRemoval records the position of a removal among the connection's events. If a watch
 // spans several trees, the first removal counts. Tiers call it with their locks held, so it must

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/watchremoval"
+
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/internal/wire"
@@ -569,7 +571,7 @@ func (ws *watchTable) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) b
 	}
 	for _, s := range found {
 		ws.unsubscribe(s, o)
-		watch.MarkRemoval(w)
+		watchremoval.Mark(w)
 	}
 	return len(found) > 0
 }

@@ -60,9 +60,7 @@ type Server struct {
 
 // Serve starts serving the agents that connect to l.
 func Serve(l net.Listener, h Config) *Server {
-	if h.Logger == nil {
-		h.Logger = slog.New(slog.DiscardHandler)
-	}
+	h.Logger = cmp.Or(h.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
 	s.oldAgentWarning.Interval = time.Minute
 	s.turns = cmp.Or(h.Turns, turns.NewNode())

@@ -190,7 +190,7 @@ func (t *Tier) loadsBeforeRestore(q *tiers.Query, c *tiers.Contract) bool {
 	if !t.restoresAtMember(q, c) || !t.up.Cut() {
 		return false
 	}
-	if x := t.mirror.Find(q.Path); x != nil && x.isReady() {
+	if x := t.mirror.find(q.Path); x != nil && x.isReady() {
 		return false
 	}
 	_, stored := t.stored(q.Path)
@@ -225,7 +225,7 @@ func (t *Tier) readFallback(q *tiers.Query, r *readAttempt) (v tiers.View, cache
 		v, cached = t.readFallbackParts(q, r)
 		return v, cached, nil
 	}
-	c := t.mirror.Find(q.Path)
+	c := t.mirror.find(q.Path)
 	if c == nil {
 		return v, miss, nil
 	}

@@ -161,7 +161,7 @@ func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*
 		onDemand := t.room > 0 && !tiers.AtOrBelow(path, tiers.PiecesPath)
 		c := t.use(path)
 		if c == nil && onDemand {
-			c = t.mirror.Use(path) // reads do not cache a route's prefix
+			c = t.mirror.use(path) // reads do not cache a route's prefix
 		}
 		switch {
 		case c == nil && onDemand:
@@ -178,7 +178,7 @@ func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*
 		switch {
 		case visible:
 			return c, nil
-		case narrow && t.mirror.split(path, true) != c:
+		case narrow && t.mirror.useSeparately(path) != c:
 			continue
 		case serves && !offline:
 			return nil, nil
@@ -328,7 +328,7 @@ func (c *Copy) blockNested(b *tiers.Batch, all bool) {
 	if !nested {
 		return
 	}
-	for _, x := range c.m.Copies() {
+	for _, x := range c.m.allCopies() {
 		isInside := func(z tiers.Change) bool { return tiers.AtOrBelow(z.Path, x.path) }
 		if x != c && tiers.AtOrBelow(x.path, c.path) &&
 			(all || slices.ContainsFunc(b.Changes, isInside)) {

@@ -27,7 +27,7 @@ const (
 // coalesce starts caching the whole route of path if many subtrees below that route are already
 // cached. If the route turns out to be too large, the new cache is dropped while it loads.
 func (t *Tier) coalesce(path string) {
-	if !t.up.online() || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
+	if !t.up.online() || t.mirror.find(path) != nil || len(t.candidateRoots(path)) == 0 {
 		return
 	}
 	for _, route := range t.up.Prefixes() {

@@ -20,7 +20,7 @@ func TestPathIsCachedWhenRouteIsDroppedConcurrently(t *testing.T) {
 		route.coalesced = true
 		tier.mirror.refuse(route)
 		tier.noteWanted(route, "/a")
-		if tier.mirror.Find("/a") == nil {
+		if tier.mirror.find("/a") == nil {
 			t.Error("the path is not cached")
 		}
 	})

@@ -169,8 +169,8 @@ func (c *Copy) isReady() bool {
 	}
 }
 
-// Size returns the estimated memory use of the cached subtree, in bytes.
-func (c *Copy) Size() int64 {
+// size returns the estimated memory use of the cached subtree, in bytes.
+func (c *Copy) size() int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.bytes + c.acls.Bytes()

@@ -45,7 +45,7 @@ func withCostRig(t *testing.T, limit int64, f func(*costRig)) {
 		r := &costRig{t: t, batches: make(chan *tiers.Batch)}
 		m := New(feedsOf(r), Options{Room: limit})
 		defer m.Close()
-		r.cache = m.Use("/a")
+		r.cache = m.use("/a")
 		r.update(tiers.Change{Path: "/a"})
 		f(r)
 	})
@@ -213,7 +213,7 @@ func TestSizeMatchesLiveHeap(t *testing.T) {
 		withCostRig(t, 0, func(r *costRig) {
 			before := heaptest.Live()
 			fill(r)
-			live, size := heaptest.Live()-before, r.cache.Size()
+			live, size := heaptest.Live()-before, r.cache.size()
 			r.t.Logf("%s: heap %d KiB, size %d KiB", name, live>>10, size>>10)
 			if live > size+size/4+noise || size > 2*live+noise {
 				t.Errorf("%s: Size() = %d KiB, want about the live heap of %d", name, size>>10, live>>10)
@@ -236,7 +236,7 @@ func TestCacheLimitCountsDistinctACLs(t *testing.T) {
 	} {
 		withCostRig(t, limit, func(r *costRig) {
 			r.cache.pinned.Store(x.pinned)
-			cached := func() bool { return r.cache.m.Find("/a") != nil }
+			cached := func() bool { return r.cache.m.find("/a") != nil }
 			for changes := range slices.Chunk(protectedChanges(costOps, 40, x.variants), x.perUpdate) {
 				if x.oneZnode {
 					changes[0].Path = "/a"
@@ -249,7 +249,7 @@ func TestCacheLimitCountsDistinctACLs(t *testing.T) {
 				t.Errorf("%s: cached = %v, want %v", name, got, x.cached)
 			}
 			distinct := x.variants > 1 && !x.oneZnode
-			if size := r.cache.Size(); x.cached && (size > limit) != distinct {
+			if size := r.cache.size(); x.cached && (size > limit) != distinct {
 				t.Errorf("%s: Size() = %d, want above %d only for distinct ACLs", name, size, limit)
 			}
 		})
@@ -265,17 +265,17 @@ func TestGrownSubtreesStayCachedAndExcludeNewOnes(t *testing.T) {
 		defer m.Close()
 		paths := []string{"/a", "/b", "/c", "/d"}
 		for _, path := range paths {
-			m.Use(path).Wait(t.Context())
+			m.use(path).Wait(t.Context())
 		}
 
 		for _, path := range paths {
 			applyOps(t, tree, create(path), set(path, strings.Repeat("x", limit*3/4)))
 			<-time.After(time.Second)
 		}
-		if got := len(m.Copies()); got != len(paths) {
+		if got := len(m.allCopies()); got != len(paths) {
 			t.Errorf("%d subtrees are cached, want all %d, for reads during an outage", got, len(paths))
 		}
-		if m.Use("/e") != nil {
+		if m.use("/e") != nil {
 			t.Error("a full cache accepts another subtree")
 		}
 	})
@@ -343,7 +343,7 @@ func TestSubtreeThatNeverLoadsKeepsNoBarrierPerRead(t *testing.T) {
 				get(t, tier, path)
 			}
 			<-time.After(time.Minute)
-			for _, c := range tier.mirror.Copies() {
+			for _, c := range tier.mirror.allCopies() {
 				c.mu.RLock()
 				if n := len(c.barriers); n != 1 {
 					t.Errorf("%d reads of %s left %d barriers, want 1", costOps, path, n)

@@ -26,7 +26,7 @@ func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	// Cached ACLs may have redacted digest IDs, which contain only a user name. Drop such
 	// identities from the caller, so that they cannot match those ACLs without a password.
 	q.Caller = slices.DeleteFunc(slices.Clone(q.Caller), isRedacted)
-	for m.Use(q.Path) != nil {
+	for m.use(q.Path) != nil {
 		m.mu.RLock()
 		c, ok := m.copies.Nearest(q.Path)
 		if ok {
@@ -140,7 +140,7 @@ func (r *reader) begin() (tiers.Feed, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !r.c.Whole() { // may have changed since the call to serve
+		if !r.c.isWhole() { // may have changed since the call to serve
 			f.Close()
 			return nil, r.failure(errHidden)
 		}
@@ -152,16 +152,16 @@ func (r *reader) begin() (tiers.Feed, error) {
 var errHidden = fmt.Errorf("%w: the cached subtree is incomplete because ACLs hide znodes from this agent",
 	tiers.ErrUnavailable)
 
-// Whole reports whether the Copy can serve its entire subtree, with no znodes hidden from this
+// isWhole reports whether the Copy can serve its entire subtree, with no znodes hidden from this
 // process by ACLs. Data loaded from disk qualifies only while the source is unreachable.
-func (c *Copy) Whole() bool {
+func (c *Copy) isWhole() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.whole && c.canServe()
 }
 
 // endFeeds closes the change feeds that are served from this subtree, and rejects new ones until
-// [Copy.Whole] is true again. It must be called before applying an update that their readers must
+// isWhole is true again. It must be called before applying an update that their readers must
 // not receive.
 func (c *Copy) endFeeds() {
 	c.mu.Lock()

@@ -86,7 +86,7 @@ func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
 // for. If an identical read is already in flight to the member, this one waits for it instead of
 // being sent too.
 func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
-	c, hs := t.mirror.Find(q.Path), &t.herds
+	c, hs := t.mirror.find(q.Path), &t.herds
 	if c == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
 		return t.followMember(ctx, q, nil)
 	}

@@ -29,11 +29,11 @@ func (m *Mirror) Keep(path string) *Copy {
 	return m.start(c)
 }
 
-// Use returns the cached subtree that contains path, and starts caching path if there is none.
-// Unlike with Keep, the subtree is evicted when it becomes idle. Use returns nil if the cache is
+// use returns the cached subtree that contains path, and starts caching path if there is none.
+// Unlike with Keep, the subtree is evicted when it becomes idle. use returns nil if the cache is
 // full or closed, if path contains another route or is longer than 4 KiB, or if it was recently
 // found to be too large.
-func (m *Mirror) Use(path string) *Copy {
+func (m *Mirror) use(path string) *Copy {
 	m.mu.RLock()
 	c, ok := m.copies.Nearest(path)
 	m.mu.RUnlock()
@@ -41,26 +41,28 @@ func (m *Mirror) Use(path string) *Copy {
 		c.used.Store(true)
 		return c
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if c, ok = m.copies.Nearest(path); !ok && m.hasRoom(path) {
-		c = m.begin(path)
-	}
-	return c
+	return m.useIf(path, func(*Copy) bool { return true })
 }
 
-// Split is like [Mirror.Use], but does not rely on a larger subtree that is still loading: it then
-// starts a separate cache for path.
-func (m *Mirror) Split(path string) *Copy { return m.split(path, false) }
+// split is like use, but does not rely on a larger subtree that is still loading: it then starts a
+// separate cache for path.
+func (m *Mirror) split(path string) *Copy {
+	return m.useIf(path, func(c *Copy) bool { return c.path == path || c.isReady() })
+}
 
-// split implements Split. If force is set, it caches path separately even if the enclosing subtree
-// has been loaded.
-func (m *Mirror) split(path string, force bool) *Copy {
+// useSeparately is like use, but does not rely on any larger subtree.
+func (m *Mirror) useSeparately(path string) *Copy {
+	return m.useIf(path, func(c *Copy) bool { return c.path == path })
+}
+
+// useIf starts caching path, unless the subtree that contains it is suitable or the cache is full.
+// It returns the innermost subtree that then contains path, or nil.
+func (m *Mirror) useIf(path string, suitable func(*Copy) bool) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c, ok := m.copies.Nearest(path)
-	if (!ok || (force || !c.isReady()) && c.path != path) && m.hasRoom(path) {
-		c = m.begin(path)
+	if (!ok || !suitable(c)) && m.hasRoom(path) {
+		c = m.start(newCopy(m, path))
 	}
 	return c
 }
@@ -80,7 +82,7 @@ func (m *Mirror) hasRoom(path string) bool {
 func (m *Mirror) onDemandBytes() (taken int64) {
 	for _, c := range m.all {
 		if !c.pinned.Load() {
-			taken += c.Size() + nodeSize + int64(len(c.path))
+			taken += c.size() + nodeSize + int64(len(c.path))
 		}
 	}
 	return taken
@@ -109,9 +111,6 @@ func (m *Mirror) warnContainsRoute(path string) {
 	m.log.Warn("cannot cache a subtree that contains another route; caching its parts on demand",
 		"path", path)
 }
-
-// begin starts caching the subtree at path. The caller must hold m.mu.
-func (m *Mirror) begin(path string) *Copy { return m.start(newCopy(m, path)) }
 
 // start registers c and launches the goroutine that keeps it up to date. The caller must hold m.mu.
 func (m *Mirror) start(c *Copy) *Copy {
@@ -183,8 +182,8 @@ func (m *Mirror) evictIdleLoop() {
 	}
 }
 
-// Find returns the innermost cached subtree that contains path, or nil if there is none.
-func (m *Mirror) Find(path string) *Copy {
+// find returns the innermost cached subtree that contains path, or nil if there is none.
+func (m *Mirror) find(path string) *Copy {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	c, _ := m.copies.Nearest(readPath(path))
@@ -199,8 +198,8 @@ func readPath(path string) string {
 	return path
 }
 
-// Copies returns all cached subtrees, in unspecified order.
-func (m *Mirror) Copies() []*Copy {
+// allCopies returns all cached subtrees, in unspecified order.
+func (m *Mirror) allCopies() []*Copy {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return slices.Collect(maps.Values(m.all))

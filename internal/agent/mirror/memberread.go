@@ -121,7 +121,7 @@ func (t *Tier) observeRead(
 		done(err)
 		return
 	}
-	x := t.mirror.Find(q.Path)
+	x := t.mirror.find(q.Path)
 	if x == nil || c.Linearizable || !missing && q.Want >= tiers.WantNothing {
 		done(err)
 		return

@@ -58,7 +58,7 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 		if resync {
 			t.marks.requireFresh(0)
 		}
-		if !replicated && t.mirror.Find(ev.Path) == nil {
+		if !replicated && t.mirror.find(ev.Path) == nil {
 			return
 		}
 	}
@@ -85,7 +85,7 @@ func (t *Tier) moveWatches(c *Copy) {
 		}
 	})
 	for _, r := range candidates {
-		if x := t.mirror.Find(r.Path); x != nil && len(x.path) > len(c.path) && x.isReady() {
+		if x := t.mirror.find(r.Path); x != nil && len(x.path) > len(c.path) && x.isReady() {
 			continue // a nested cached subtree still serves this watch
 		}
 		c.mu.RLock()

@@ -324,7 +324,7 @@ func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 			t.Fatal(err)
 		}
 		shown, begun := make(chan struct{}), time.Now()
-		addBarriers(m.Copies(), writeBarrier(txn.Ops, &r, nil), func() { close(shown) })
+		addBarriers(m.allCopies(), writeBarrier(txn.Ops, &r, nil), func() { close(shown) })
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
 			t.Errorf("the write reached the cache after %v, want at most 100ms", time.Since(begun))
 		}
@@ -350,17 +350,17 @@ func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
 		}
 		m := New(feedsOf(s.tree), Options{Room: 9000})
 		defer m.Close()
-		if m.Use("/a/large").Wait(t.Context()) {
+		if m.use("/a/large").Wait(t.Context()) {
 			t.Error("a subtree larger than the capacity was cached")
 		}
 		<-time.After(time.Second)
-		if m.Use("/a/large") != nil {
+		if m.use("/a/large") != nil {
 			t.Error("the oversized subtree was retried immediately")
 		}
 		m.Keep("/a/kept")
 		var w events
 		for _, path := range []string{"/a/used", "/a/watched", "/a/idle"} {
-			if !m.Use(path).Wait(t.Context()) {
+			if !m.use(path).Wait(t.Context()) {
 				t.Fatalf("the cache of %s did not load", path)
 			}
 		}
@@ -372,7 +372,7 @@ func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
 			}
 		}
 		var left []string
-		for _, c := range m.Copies() {
+		for _, c := range m.allCopies() {
 			left = append(left, c.path)
 		}
 		if slices.Sort(left); !slices.Equal(left, []string{"/a/kept", "/a/used", "/a/watched"}) {
@@ -422,11 +422,11 @@ func TestKeepDoesNotPinEnclosingOnDemandSubtree(t *testing.T) {
 		}
 		m := New(feedsOf(s.tree), Options{})
 		defer m.Close()
-		if !m.Use("/a").Wait(t.Context()) || !m.Keep("/a/kept").Wait(t.Context()) {
+		if !m.use("/a").Wait(t.Context()) || !m.Keep("/a/kept").Wait(t.Context()) {
 			t.Fatal("the cache did not load")
 		}
 		<-time.After(5 * idleTime)
-		if c := m.Find("/a"); c != nil {
+		if c := m.find("/a"); c != nil {
 			t.Errorf("the idle subtree %s is still cached, want it evicted", c.path)
 		}
 		if _, ok, err := m.Read(&tiers.Query{Path: "/a/kept"}); !ok || err != nil {

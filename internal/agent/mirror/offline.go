@@ -10,7 +10,7 @@ import (
 
 // Roots returns the roots of the cached subtrees that exist and can currently serve reads.
 func (t *Tier) Roots() (paths []string) {
-	for _, c := range t.mirror.Copies() {
+	for _, c := range t.mirror.allCopies() {
 		c.mu.RLock()
 		if c.canServe() && c.nodes[c.path] != nil {
 			paths = append(paths, c.path)
@@ -23,7 +23,7 @@ func (t *Tier) Roots() (paths []string) {
 // Staleness returns the age of the oldest cached subtree that can currently serve reads. known is
 // false if there is none.
 func (t *Tier) Staleness() (age time.Duration, known bool) {
-	for _, c := range t.mirror.Copies() {
+	for _, c := range t.mirror.allCopies() {
 		c.mu.RLock()
 		if c.canServe() {
 			age, known = max(age, c.m.clock.Now().Sub(c.fresh)), true
@@ -36,7 +36,7 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 // newestEventual returns the highest Mzxid outside the replicated tree, among the subtrees that
 // were not last updated by the given member instance.
 func (m *Mirror) newestEventual(instance uint64) (z tiers.Zxid) {
-	for _, c := range m.Copies() {
+	for _, c := range m.allCopies() {
 		c.mu.RLock()
 		sameCluster := c.provenance != foreign && c.generation == m.generation.Load()
 		if sameCluster && !c.replicated && c.progress.Instance != instance {
@@ -90,16 +90,16 @@ func (t *Tier) onlyRelayServes(c *tiers.Contract) bool {
 	return t.up.FeedsOnly() || t.up.HasRelay() && t.up.offline(c.ReplicatedZxids)
 }
 
-// findOrLoad is like Mirror.Find, but while no quorum is reachable, it prefers a subtree on disk to
+// findOrLoad is like Mirror.find, but while no quorum is reachable, it prefers a subtree on disk to
 // one that has not been loaded. A path of Options.Keep, for example, may have been saved only in
 // parts.
 func (t *Tier) findOrLoad(path string) *Copy {
-	c := t.mirror.Find(path)
+	c := t.mirror.find(path)
 	if c != nil && c.isReady() || t.disk == nil || !t.up.noQuorumReachable() {
 		return c
 	}
 	if top, ok := t.stored(path); ok {
-		return cmp.Or(t.mirror.Split(top), c)
+		return cmp.Or(t.mirror.split(top), c)
 	}
 	return c
 }

@@ -11,14 +11,14 @@ import (
 // the disk cache or through a relay. It loads subtrees from disk until it finds such data or ctx is
 // done.
 func (t *Tier) ServesOffline(ctx context.Context) bool {
-	if t.up.FeedsOnly() || slices.ContainsFunc(t.mirror.Copies(), t.hasApplicationData) {
+	if t.up.FeedsOnly() || slices.ContainsFunc(t.mirror.allCopies(), t.hasApplicationData) {
 		return true
 	}
 	if !t.up.Cut() { // data from disk is served only once the upstream is known to be unreachable
 		return false
 	}
 	for path := range t.disk.Paths() {
-		c := t.mirror.Split(path)
+		c := t.mirror.split(path)
 		if c != nil && c.Wait(ctx) && t.hasApplicationData(c) {
 			return true
 		}

@@ -35,7 +35,7 @@ func TestNestedCachesDeliverEachEventOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := len(tier.mirror.Copies()); n != 3 {
+		if n := len(tier.mirror.allCopies()); n != 3 {
 			t.Fatalf("got %d caches, want both subtrees and the service settings", n)
 		}
 		<-time.After(time.Second)

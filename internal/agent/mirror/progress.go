@@ -104,7 +104,7 @@ func (m *Mirror) refreshMissed(missed positionMiss) {
 func (t *Tier) refreshLagging() (requests int) {
 	zxid, other := t.marks.highest()
 	confirmed := zxid <= t.up.Zxid()
-	for _, c := range t.mirror.Copies() {
+	for _, c := range t.mirror.allCopies() {
 		if c.path == serviceSettingsPath && !c.used.Load() {
 			continue // cached only for an outage, in which no reader needs their position
 		}

@@ -63,7 +63,7 @@ func TestQuarantineReplacesDivergedData(t *testing.T) {
 		right.blocked.Store(false)
 		<-time.After(5 * time.Second)
 		for name, m := range caches {
-			c := m.Find("/a")
+			c := m.find("/a")
 			c.mu.RLock()
 			if got := string(c.nodes["/a"].Data); got != "right" {
 				t.Errorf("/a at the %s = %q, want right", name, got)

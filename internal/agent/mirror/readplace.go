@@ -70,7 +70,7 @@ func (t *Tier) watchesBefore(q *tiers.Query, z tiers.Zxid) bool {
 	if q.Watch == nil || !t.up.isReplicated(q.Path) {
 		return false
 	}
-	c := t.mirror.Find(q.Path)
+	c := t.mirror.find(q.Path)
 	if c == nil {
 		return true
 	}

@@ -23,12 +23,12 @@ type relayFeeder struct{ t *Tier }
 // within initialLoadTimeout.
 func (r relayFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	m, refusal := r.t.mirror, &tiers.OpError{Op: "feed", Path: q.Path, Err: errNotCached}
-	if !tiers.ValidPath(q.Path) || m.Find(q.Path) == nil && len(m.Copies()) >= maxRelayedCopies {
+	if !tiers.ValidPath(q.Path) || m.find(q.Path) == nil && len(m.allCopies()) >= maxRelayedCopies {
 		return nil, refusal
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), initialLoadTimeout)
 	defer cancel()
-	if c := r.t.relayCopy(q.Path); c == nil || !c.Wait(ctx) || !c.Whole() {
+	if c := r.t.relayCopy(q.Path); c == nil || !c.Wait(ctx) || !c.isWhole() {
 		return nil, refusal
 	}
 	return m.Feed(q)
@@ -38,16 +38,16 @@ func (r relayFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 // agents, and starts caching it if necessary. While no quorum is reachable, it prefers a subtree
 // that is stored on disk. It returns nil if the cache is full.
 func (t *Tier) relayCopy(path string) *Copy {
-	if c := t.findOrLoad(path); c != nil && c != t.mirror.Find(path) {
+	if c := t.findOrLoad(path); c != nil && c != t.mirror.find(path) {
 		return c // it encloses a subtree that has not been loaded
 	}
 	t.coalesce(path)
-	c := t.mirror.Use(path)
+	c := t.mirror.use(path)
 	if c != nil && c.path != path && t.up.online() {
 		// A larger subtree cannot be served to other agents if ACLs hide part of it from this
 		// process. Try caching only path, where nothing may be hidden.
-		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {
-			return t.mirror.split(path, true)
+		if c.coalesced && !c.isReady() || c.isReady() && !c.isWhole() {
+			return t.mirror.useSeparately(path)
 		}
 	}
 	return c

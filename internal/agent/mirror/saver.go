@@ -111,7 +111,7 @@ func (s *saver) round(last bool) (written int64, left bool) {
 func (s *saver) copies(at *disk.Cluster, news, last bool) (written int64, left bool, err error) {
 	var points []disk.Point
 	var used []string
-	for _, c := range s.m.Copies() {
+	for _, c := range s.m.allCopies() {
 		used = append(used, c.path)
 		p, all, ok, unsaved := c.stored(at)
 		left = left || unsaved

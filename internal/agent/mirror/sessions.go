@@ -80,7 +80,7 @@ func (s *sessions) observeLoss(id tiers.SessionID, cause error) {
 	if !errors.Is(cause, tiers.ErrSessionExpired) {
 		return
 	}
-	for _, c := range s.t.mirror.Copies() {
+	for _, c := range s.t.mirror.allCopies() {
 		if s.t.up.isReplicated(c.path) { // the notice has no zxid
 			c.addBarrier(&barrier{at: positionAt(0, 0), satisfied: reflectsSessionEnd(id),
 				afterEarlier: true})
@@ -101,7 +101,7 @@ func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 		// The response has no position in other trees than the replicated one.
 		closed := barrier{at: positionAt(0, 0), satisfied: reflectsSessionEnd(l.ID),
 			afterEarlier: true}
-		s.t.afterEvents(s.t.mirror.Copies(), closed, func() { p.Complete(r, err) })
+		s.t.afterEvents(s.t.mirror.allCopies(), closed, func() { p.Complete(r, err) })
 	})
 	return p
 }

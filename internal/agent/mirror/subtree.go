@@ -30,7 +30,7 @@ func (t *Tier) readFreshSubtree(
 	ctx context.Context, q tiers.Query, c tiers.Contract,
 ) (tiers.View, error) {
 	q.Local = false
-	x := t.mirror.Find(q.Path)
+	x := t.mirror.find(q.Path)
 	if x == nil || !x.isReady() || !c.ReplicatedZxids || t.up.containsRoute(q.Path) {
 		return t.readThrough(ctx, q, c)
 	}

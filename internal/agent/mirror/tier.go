@@ -264,7 +264,7 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 // creates or deletes the root of a nested subtree, the enclosing one serves that root's parent.
 func (t *Tier) copiesOf(ops []tiers.Op) (all []*Copy) {
 	for i := range ops {
-		for c := t.mirror.Find(ops[i].Path); c != nil; c = t.mirror.Find(tiers.ParentPath(c.path)) {
+		for c := t.mirror.find(ops[i].Path); c != nil; c = t.mirror.find(tiers.ParentPath(c.path)) {
 			if !slices.Contains(all, c) {
 				all = append(all, c)
 			}

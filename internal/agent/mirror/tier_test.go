@@ -91,7 +91,7 @@ func TestReadWaitsForWatchEvent(t *testing.T) {
 			tier := Over(slowUpstream{&fakeUpstream{Tier: tree, tree: tree}, by},
 				Options{Keep: []string{"/a"}})
 			defer tier.Close()
-			for tier.mirror.Find("/a") == nil || !tier.mirror.Find("/a").Wait(t.Context()) {
+			for tier.mirror.find("/a") == nil || !tier.mirror.find("/a").Wait(t.Context()) {
 				<-time.After(time.Second)
 			}
 			watcher := new(events)

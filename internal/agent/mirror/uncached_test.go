@@ -48,13 +48,13 @@ func TestUncachedViewWatchesWithoutCaching(t *testing.T) {
 			}
 			return len(watcher.take())
 		}
-		if n := check(t, uncached); n != 1 || cached.mirror.Find("/a/b") != nil {
+		if n := check(t, uncached); n != 1 || cached.mirror.find("/a/b") != nil {
 			t.Errorf("uncached view: %d events, cache exists = %v; want 1, false",
-				n, cached.mirror.Find("/a/b") != nil)
+				n, cached.mirror.find("/a/b") != nil)
 		}
-		if n := check(t, cached); n != 1 || cached.mirror.Find("/a/b") == nil {
+		if n := check(t, cached); n != 1 || cached.mirror.find("/a/b") == nil {
 			t.Errorf("cached view: %d events, cache missing = %v; want 1, false",
-				n, cached.mirror.Find("/a/b") == nil)
+				n, cached.mirror.find("/a/b") == nil)
 		}
 	})
 }

@@ -77,7 +77,7 @@ func (t *Tier) use(path string) *Copy {
 		tops = append([]string{top}, tops...) // it may have grown too large
 	}
 	for _, top := range tops {
-		if c := t.mirror.Use(top); c != nil {
+		if c := t.mirror.use(top); c != nil {
 			return c
 		}
 	}
@@ -101,7 +101,7 @@ func (t *Tier) recordMisses(q *tiers.Query) {
 // While no member is reachable, a read without a watch only loads a subtree from disk. Any other
 // subtree could not be loaded, and reads of arbitrary paths would displace the saved ones.
 func (t *Tier) recordMiss(path string, watches bool) {
-	if c := t.mirror.Find(path); c != nil {
+	if c := t.mirror.find(path); c != nil {
 		t.noteWanted(c, path)
 		return
 	}
@@ -146,13 +146,13 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 		if !c.coalesced && !t.up.FeedsOnly() || c.path == path {
 			return false
 		}
-		if c = t.mirror.Split(path); c == nil || !c.Wait(ctx) {
+		if c = t.mirror.split(path); c == nil || !c.Wait(ctx) {
 			return false
 		}
 	} else if c.coalesced && c.mayHide(path) && t.up.online() {
 		// Cache path by itself, which reveals whether the znode does not exist or is only hidden
 		// from this process by an ACL.
-		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {
+		if c = t.mirror.useSeparately(path); c == nil || !c.Wait(ctx) {
 			return false
 		}
 	}

@@ -112,9 +112,7 @@ func (r *reader) Close() {
 func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duration) error {
 	var late <-chan time.Time
 	if limit > 0 {
-		timer := time.NewTimer(limit)
-		defer timer.Stop()
-		late = timer.C
+		late = time.After(limit)
 	}
 	select {
 	case <-c:

@@ -26,12 +26,10 @@ func (f *Feeder) run() {
 				return
 			}
 		}
-		timer := time.NewTimer(pause)
 		select {
-		case <-timer.C:
+		case <-time.After(pause):
 		case <-f.ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 

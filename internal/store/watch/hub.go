@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/watchremoval"
+
 	"github.com/strata-coord/strata/internal/store/paths"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -124,17 +126,8 @@ func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 		h.clear(x)
 		h.disown(x)
 	}
-	MarkRemoval(w)
+	watchremoval.Mark(w)
 	return true
-}
-
-// MarkRemoval reports the removal of a watch to a watcher that orders it among its events, as a
-// ZooKeeper connection does. The caller must still hold the lock under which it matches changes, so
-// that no later change has been delivered.
-func MarkRemoval(w tiers.Watcher) {
-	if m, ok := w.(interface{ MarkWatchRemoval() }); ok {
-		m.MarkWatchRemoval()
-	}
 }
 
 // Fire delivers the events of one transaction in order, each once to every watcher with a matching

@@ -101,9 +101,7 @@ type Point struct {
 // Open opens the cache directory in cfg.Dir, creating it if necessary. Unusable files are logged
 // and ignored rather than reported as errors. On a full disk, the directory is created later.
 func Open(cfg Config) (*Disk, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	dir := filepath.Join(cfg.Dir, Folder)
 	d := &Disk{
 		cfg: cfg, dir: dir, log: cfg.Logger, now: currentMoment, files: make(map[string]fileInfo),
