@@ -7,7 +7,6 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/plannedstop"
 )
 
 // PrepareStop blocks until this member can stop without costing the cluster its quorum, and until a
@@ -26,7 +25,21 @@ import (
 //
 // It returns nil immediately on a member that is not ready, on an agent, and with Role Auto, whose
 // Shutdown hands over the vote.
-func (n *Node) PrepareStop(ctx context.Context) error { return n.prepareStop(ctx, stopMode(ctx)) }
+func (n *Node) PrepareStop(ctx context.Context) error {
+	return n.PrepareStopWith(ctx, StopOptions{})
+}
+
+// StopOptions configures [Node.PrepareStopWith].
+type StopOptions struct {
+	// Demote makes a voter give up its vote until it runs again, as a scale-down requires. The last
+	// voter, and one without a quorum, keeps it.
+	Demote bool
+}
+
+// PrepareStopWith is like [Node.PrepareStop], with options.
+func (n *Node) PrepareStopWith(ctx context.Context, options StopOptions) error {
+	return n.prepareStop(ctx, stopMode(options))
+}
 
 func (n *Node) prepareStop(ctx context.Context, mode membership.StopMode) error {
 	if err := ctxerr.Of(ctx); err != nil {
@@ -45,9 +58,9 @@ func (n *Node) prepareStop(ctx context.Context, mode membership.StopMode) error 
 	return nil
 }
 
-func stopMode(ctx context.Context) membership.StopMode {
+func stopMode(options StopOptions) membership.StopMode {
 	switch {
-	case plannedstop.WantsDemotion(ctx):
+	case options.Demote:
 		return membership.DemoteSelf
 	case os.Getenv("KUBERNETES_SERVICE_HOST") != "": // the kubelet sets it in every container
 		return membership.InferScaleDown

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
-	"github.com/strata-coord/strata/internal/plannedstop"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -149,7 +148,7 @@ func TestAbandonedPrepareStopRestoresVote(t *testing.T) {
 		if err := c.node("m0").PrepareStop(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("PrepareStop with a canceled context = %v, want Canceled", err)
 		}
-		if err := c.node("m1").PrepareStop(plannedstop.WithDemotion(t.Context())); err != nil {
+		if err := c.node("m1").PrepareStopWith(t.Context(), StopOptions{Demote: true}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
@@ -258,9 +257,10 @@ func TestRequestedDemotionWaitsForQuorumOfOtherVoters(t *testing.T) {
 	withPods(t, 3, func(t *testing.T, c *podCluster) {
 		c.kill("m2")
 		n := c.node("m1")
-		ctx, cancel := context.WithTimeout(plannedstop.WithDemotion(t.Context()), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		if err := n.PrepareStop(ctx); err == nil || !strings.Contains(err.Error(), "m2") {
+		err := n.PrepareStopWith(ctx, StopOptions{Demote: true})
+		if err == nil || !strings.Contains(err.Error(), "m2") {
 			t.Errorf("PrepareStop = %v, want a timeout that names m2", err)
 		}
 		if got := n.Status().StopDelay; got != "" {

@@ -172,18 +172,11 @@ func (s *Server) adminConfig() admin.Config {
 	if m := s.member; m != nil {
 		c.Self, c.Hangs, c.Disk = m.self, m.hangs, m.disk
 		c.Ready, c.Discovery, c.Quorum = m.readyErr, m.discoveryErr, m.quorumErr
-		c.Members, c.ChangeMember, c.Leave = m.members, m.changeMember, m.leave
-		c.PrepareStop, c.EndSession = m.prepareStop, m.endSession
-		c.Upgrade, c.ChangeRoutes, c.Outcome = m.upgrade, m.changeRoutes, m.outcome
-		c.Finalize, c.Verify = m.finalize, m.verify
-		m.serveInstances(&c)
-		if !s.cfg.Admin.DisableBackup {
-			c.Backup = m.backup
-		}
-		if !s.cfg.Admin.DisableRestore {
-			c.Restore, c.LockHolders = m.restore, m.lockHolders
-			c.RestoreSubtree = m.restoreSubtree
-		}
+		c.Node = func() (admin.Node, error) { return m.opened() }
+		c.Members, c.Overview = m.members, m.askOverview
+		c.Left = func() { s.finish(coord.ErrLeft) } // Close waits until the response has been sent
+		c.DisableBackup, c.DisableRestore = s.cfg.Admin.DisableBackup, s.cfg.Admin.DisableRestore
+		clusterquery.Handle(api.queries, kindOverview, m.respondOverview)
 	}
 	return c
 }

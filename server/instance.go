@@ -11,7 +11,6 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -20,32 +19,7 @@ import (
 // checks the caller's role. Its node then forwards operations to a voter, and the code in this file
 // fetches the facts that a voter would take from its own status.
 
-const kindOverview clusterquery.Kind[struct{}, overview] = "overview"
-
-// overview holds the facts about the cluster that only members know.
-type overview struct {
-	Leads       bool               `json:"leads"`
-	Routes      admin.RoutesAnswer `json:"routes"`
-	Upgrade     *admin.Upgrade     `json:"upgrade"`
-	Quarantined map[string]bool    `json:"quarantined"`
-}
-
-// errAgent is the response of an agent to a request that needs a member or an instance.
-var errAgent = httpjson.WithStatus(http.StatusNotImplemented,
-	errors.New("this is an agent: send the request to a member"))
-
-// serveInstances adds the callbacks and the query that instances with Role Auto need.
-func (v *memberBackend) serveInstances(c *admin.Config) {
-	clusterquery.Handle(v.srv.api.queries, kindOverview, v.respondOverview)
-	c.Routes = func(ctx context.Context) (admin.RoutesAnswer, error) {
-		o, err := v.askOverview(ctx)
-		return o.Routes, err
-	}
-	c.UpgradeStatus = func(ctx context.Context) (*admin.Upgrade, error) {
-		o, err := v.askOverview(ctx)
-		return o.Upgrade, err
-	}
-}
+const kindOverview clusterquery.Kind[struct{}, admin.Overview] = "overview"
 
 // nonVoter returns the server's node if it has Role Auto and no vote, and otherwise nil.
 func (s *Server) nonVoter() *coord.Node {
@@ -60,16 +34,16 @@ func (s *Server) nonVoter() *coord.Node {
 
 func (v *memberBackend) respondOverview(
 	context.Context, []tiers.Identity, struct{},
-) (overview, error) {
+) (admin.Overview, error) {
 	node, err := v.opened()
 	if err != nil {
-		return overview{}, err
+		return admin.Overview{}, err
 	}
 	s := v.status()
 	if s.Role == admin.RoleAgent {
-		return overview{}, errors.New("this instance is not a voter")
+		return admin.Overview{}, errors.New("this instance is not a voter")
 	}
-	return overview{
+	return admin.Overview{
 		Leads: s.Leader == s.Member, Routes: admin.RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince},
 		Upgrade: s.Upgrade, Quarantined: v.quarantinedMembers(node),
 	}, nil
@@ -77,26 +51,26 @@ func (v *memberBackend) respondOverview(
 
 // askOverview returns a voter's overview to an instance without a vote. It prefers the leader's,
 // because only the leader knows which instances block an upgrade.
-func (v *memberBackend) askOverview(ctx context.Context) (overview, error) {
+func (v *memberBackend) askOverview(ctx context.Context) (admin.Overview, error) {
 	node, err := v.opened()
 	if err != nil {
-		return overview{}, err
+		return admin.Overview{}, err
 	}
 	if entryOf(node).Cluster == nil {
-		return overview{}, errAgent
+		return admin.Overview{}, admin.ErrAgent
 	}
 	result, err := clusterquery.Ask(ctx, v.srv.api.queries, kindOverview, clusterquery.Query[struct{}]{})
 	switch {
 	case err != nil && ctx.Err() == nil:
-		return overview{}, noVoterError(node, err)
+		return admin.Overview{}, noVoterError(node, err)
 	case err != nil:
-		return overview{}, err
+		return admin.Overview{}, err
 	case len(result.Replies) == 0:
-		return overview{}, fmt.Errorf("query the voters: %w: %s", tiers.ErrUnavailable,
+		return admin.Overview{}, fmt.Errorf("query the voters: %w: %s", tiers.ErrUnavailable,
 			strings.Join(result.Coverage.Lines(), " "))
 	}
 	leader := slices.IndexFunc(result.Replies,
-		func(r clusterquery.Reply[overview]) bool { return r.Value.Leads })
+		func(r clusterquery.Reply[admin.Overview]) bool { return r.Value.Leads })
 	return result.Replies[max(leader, 0)].Value, nil
 }
 

@@ -56,11 +56,12 @@ func guardedHandler(t *testing.T, access *Access) (http.Handler, *bytes.Buffer) 
 	var log bytes.Buffer
 	h, err := Handler(Config{
 		Status:  func() Status { return Status{Member: "one", Ready: true} },
-		Outcome: func(context.Context, OutcomeQuery) (Outcome, error) { return Outcome{Fate: "never"}, nil },
-		Backup: func(_ context.Context, w io.Writer, _ bool) error {
+		Members: func(context.Context) ([]MemberStatus, error) { return nil, nil },
+		Left:    func() {},
+		Node: FakeNode{OnBackup: func(w io.Writer, _ bool) error {
 			_, err := io.WriteString(w, "the tree")
 			return err
-		},
+		}}.Open,
 		Services: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPut {
 				w.WriteHeader(http.StatusNoContent) // a renewal

@@ -1,14 +1,13 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -23,14 +22,26 @@ const (
 	backupChunkSize    = 32 << 10
 )
 
+// backupEndpoint returns next, unless backups are disabled.
+func (h handler) backupEndpoint(next http.HandlerFunc) http.HandlerFunc {
+	if h.cfg.DisableBackup {
+		return h.unsupported("this member does not allow backups through the admin API")
+	}
+	return next
+}
+
+// restoreEndpoint returns next, unless restores are disabled.
+func (h handler) restoreEndpoint(next http.HandlerFunc) http.HandlerFunc {
+	if h.cfg.DisableRestore {
+		return h.unsupported("this member does not allow restores through the admin API")
+	}
+	return next
+}
+
 // backup serves GET /v1/backup. With stale=true, it streams the local replica without contacting a
 // quorum. An error before the first byte yields an error status; a later error aborts the
 // connection.
-func (h handler) backup(w http.ResponseWriter, r *http.Request) {
-	if h.cfg.Backup == nil {
-		h.notImplemented(w, "this member does not allow backups through the admin API")
-		return
-	}
+func (h handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
@@ -38,7 +49,14 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	audited := audit.Context(r.Context(), true)
 	log.InfoContext(audited, "audit: backup download started")
 	logqueue.Flush(r.Context(), log)
-	err := h.cfg.Backup(r.Context(), out, httpinput.Bool(r, "stale"))
+	stale := httpinput.Bool(r, "stale")
+	info, err := node.Backup(r.Context(), out, stale)
+	if errors.Is(err, coord.ErrBackupIncomplete) {
+		err = nil // an error would abort the transfer, and the backup itself describes what it omits
+	}
+	if err == nil {
+		h.cfg.Logger.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)
+	}
 	log.InfoContext(audited, "audit: backup download finished",
 		"bytes", out.sent, "complete", err == nil)
 	switch {
@@ -60,10 +78,6 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 // backupStored serves POST /v1/backup/stored. A complete download does not count as a backup,
 // because the client may still fail to verify or store it.
 func (h handler) backupStored(w http.ResponseWriter, _ *http.Request) {
-	if h.cfg.Backup == nil {
-		h.notImplemented(w, "this member does not allow backups through the admin API")
-		return
-	}
 	h.monitor.lastBackup.Store(time.Now().Unix())
 	httpjson.Text(w, http.StatusOK, "recorded")
 }
@@ -101,10 +115,6 @@ func (s *backupStream) writeChunk(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// Backup writes a backup of the cluster's znodes to w. If stale is true, it uses the
-// local replica without contacting a quorum.
-type Backup func(ctx context.Context, w io.Writer, stale bool) error
-
 // Restored is the response of POST /v1/restore. Fields may be added.
 type Restored struct {
 	Zxid          string `json:"zxid"`           // zxid of the tree after the restore, in hex
@@ -117,49 +127,44 @@ type Restored struct {
 	Omitted string `json:"omitted,omitempty"`
 }
 
-// Restore replaces all znodes that Raft replicates with those of a backup. If the input is not a
-// valid backup, the error wraps [ErrBadRequest]. It first waits for lock holders, unless
-// now is set.
-type Restore func(ctx context.Context, backup io.Reader, now bool) (Restored, error)
+// restoredJSON returns the JSON form of done.
+func restoredJSON(done *coord.Restored) Restored {
+	return Restored{
+		Zxid: done.Zxid.String(), BackupZxid: done.Backup.Zxid.String(),
+		Znodes: done.Backup.Tree.Znodes, EndedSessions: done.Ended,
+		EventualZnodes: done.Backup.EventualZnodes, Omitted: done.Backup.Omitted,
+	}
+}
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
 // backup of any size. An invalid backup yields status 400.
 func (h handler) restore(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case h.cfg.Restore == nil:
-		h.notImplemented(w, "this member does not allow restores through the admin API")
-		return
-	case !confirmed(w, r, "restore", "a restore replaces the data of the entire cluster"):
-		return
+	if confirmed(w, r, "restore", "a restore replaces the data of the entire cluster") {
+		done, err := h.runRestore(r)
+		respond(w, restoredJSON(&done), err)
 	}
-	done, err := h.runRestore(r)
-	if err != nil {
-		httpjson.Error(w, err, invalidRequest)
-		return
-	}
-	httpjson.WriteIndented(w, done)
 }
 
 // runRestore restores the backup in the body of r. The parameter wait selects the lock holders that
 // it waits for, by default all.
-func (h handler) runRestore(r *http.Request) (Restored, error) {
-	wait := r.URL.Query().Get("wait")
-	if wait != "" && wait != "all" && wait != "none" {
-		return Restored{}, fmt.Errorf("%w: wait=%q: want all or none", ErrBadRequest, wait)
+func (h handler) runRestore(r *http.Request) (done coord.Restored, err error) {
+	node, err := h.cfg.Node()
+	if err != nil {
+		return done, err
 	}
-	return h.cfg.Restore(r.Context(), r.Body, wait == "none")
+	switch wait := r.URL.Query().Get("wait"); wait {
+	case "", "all":
+		done, err = node.Restore(r.Context(), r.Body)
+	case "none":
+		done, err = node.RestoreNow(r.Context(), r.Body)
+	default:
+		return done, badRequest(fmt.Errorf("wait=%q: want all or none", wait))
+	}
+	return done, badRequestIf(err, coord.ErrBackup)
 }
 
 // restorePlan serves GET /v1/restore, which lists the sessions that a restore would wait for.
-func (h handler) restorePlan(w http.ResponseWriter, r *http.Request) {
-	if h.cfg.Restore == nil || h.cfg.LockHolders == nil {
-		h.notImplemented(w, "this member does not allow restores through the admin API")
-		return
-	}
-	holders, err := h.cfg.LockHolders(r.Context())
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.WriteIndented(w, api.NewRestorePlan(holders))
+func restorePlan(w http.ResponseWriter, r *http.Request, node Node) {
+	holders, err := node.LockHolders(r.Context())
+	respond(w, api.NewRestorePlan(holders), err)
 }

@@ -2,7 +2,6 @@ package admin_test
 
 import (
 	"bufio"
-	"context"
 	"io"
 	"net"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
@@ -38,10 +38,10 @@ func TestStalledRequestBodyClosesConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				h, err := admin.Handler(admin.Config{Status: leaderStatus,
-					Restore: func(_ context.Context, backup io.Reader, _ bool) (admin.Restored, error) {
+					Node: admin.FakeNode{OnRestore: func(backup io.Reader) (coord.Restored, error) {
 						_, err := io.Copy(io.Discard, backup)
-						return admin.Restored{}, err
-					}})
+						return coord.Restored{}, err
+					}}.Open})
 				if err != nil {
 					t.Fatal(err)
 				}

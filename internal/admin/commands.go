@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
-	"strconv"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
@@ -40,14 +40,7 @@ var aliases = map[string]string{
 }
 
 // commandNames returns the sorted canonical names of the AdminServer commands.
-func commandNames() []string {
-	var names []string
-	for _, name := range aliases {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
+func commandNames() []string { return slices.Compact(slices.Sorted(maps.Values(aliases))) }
 
 func (h handler) commandList(w http.ResponseWriter, _ *http.Request) {
 	var b bytes.Buffer
@@ -64,20 +57,21 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	requested := r.PathValue("name")
 	name, known := aliases[requested]
 	switch {
-	case name == "snapshot" && h.cfg.Backup != nil && r.URL.Query().Get("streaming") != "false":
-		h.backup(w, r)
+	case name == "snapshot" && (h.cfg.Node == nil || h.cfg.DisableBackup),
+		name == "restore" && (h.cfg.Node == nil || h.cfg.DisableRestore):
+		h.sendCommand(w, http.StatusServiceUnavailable, name, nil,
+			errors.New("this AdminServer command is disabled on this server"))
 		return
-	case name == "restore" && h.cfg.Restore != nil && r.Method == http.MethodPost:
+	case name == "snapshot" && r.URL.Query().Get("streaming") != "false":
+		h.withNode(h.backup)(w, r)
+		return
+	case name == "restore" && r.Method == http.MethodPost:
 		h.restoreCommand(w, r)
 		return
 	}
 	var err error
 	var fields json.Marshaler
 	switch {
-	case name == "snapshot" && h.cfg.Backup == nil, name == "restore" && h.cfg.Restore == nil:
-		h.failCommand(w, name, http.StatusServiceUnavailable,
-			errors.New("this AdminServer command is disabled on this server"))
-		return
 	case !known:
 		name, err = requested, fmt.Errorf("Unknown command: %s", requested)
 	case h.cfg.Command == nil:
@@ -92,20 +86,17 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	default:
 		fields, err = h.cfg.Command(name, r.URL.Query().Get)
 	}
-	body, encodeErr := commandBody(name, fields, err)
+	h.sendCommand(w, http.StatusOK, name, fields, err)
+}
+
+// sendCommand sends the result of a command, or the error with which it has failed.
+func (h handler) sendCommand(
+	w http.ResponseWriter, code int, name string, fields json.Marshaler, failed error,
+) {
+	body, encodeErr := commandBody(name, fields, failed)
 	if encodeErr != nil {
 		h.cfg.Logger.Error("failed to encode the response to an AdminServer command",
 			"command", name, "err", encodeErr)
-		http.Error(w, encodeErr.Error(), http.StatusInternalServerError)
-		return
-	}
-	httpjson.Send(w, http.StatusOK, "application/json", body)
-}
-
-// failCommand sends an error status for a command that was not executed.
-func (h handler) failCommand(w http.ResponseWriter, name string, code int, err error) {
-	body, encodeErr := commandBody(name, nil, err)
-	if encodeErr != nil {
 		http.Error(w, encodeErr.Error(), http.StatusInternalServerError)
 		return
 	}
@@ -116,22 +107,16 @@ func (h handler) failCommand(w http.ResponseWriter, name string, code int, err e
 // content type matches ZooKeeper's, and browsers cannot send it cross-origin without a preflight.
 func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Content-Type") != "application/octet-stream" {
-		h.failCommand(w, "restore", http.StatusBadRequest, errNoStream)
+		h.sendCommand(w, http.StatusBadRequest, "restore", nil, errNoStream)
 		return
 	}
 	done, err := h.runRestore(r)
 	if err != nil {
-		h.failCommand(w, "restore", httpjson.Status(err, invalidRequest), err)
+		h.sendCommand(w, httpjson.Status(err), "restore", nil, err)
 		return
 	}
-	zxid, err := strconv.ParseUint(done.Zxid, 0, 64)
-	fields, encodeErr := json.Marshal(map[string]uint64{"last_zxid": zxid})
-	body, bodyErr := commandBody("restore", json.RawMessage(fields), err)
-	if err := errors.Join(encodeErr, bodyErr); err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	httpjson.Send(w, http.StatusOK, "application/json", body)
+	fields := json.RawMessage(fmt.Sprintf(`{"last_zxid":%d}`, uint64(done.Zxid)))
+	h.sendCommand(w, http.StatusOK, "restore", fields, nil)
 }
 
 var errNoStream = errors.New(

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -9,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 type raw string
@@ -87,17 +88,19 @@ func TestSnapshotAndRestoreCommandsStreamBackups(t *testing.T) {
 		Command: func(string, func(string) string) (json.Marshaler, error) {
 			return nil, errors.New("not so")
 		},
-		Backup: func(_ context.Context, w io.Writer, stale bool) error {
-			_, err := io.WriteString(w, "the tree")
-			return err
-		},
-		Restore: func(_ context.Context, backup io.Reader, _ bool) (Restored, error) {
-			b, err := io.ReadAll(backup)
-			if restored = string(b); restored == "torn" {
-				err = errors.New("not a valid Strata backup")
-			}
-			return Restored{Zxid: "0x1f"}, err
-		},
+		Node: FakeNode{
+			OnBackup: func(w io.Writer, stale bool) error {
+				_, err := io.WriteString(w, "the tree")
+				return err
+			},
+			OnRestore: func(backup io.Reader) (coord.Restored, error) {
+				b, err := io.ReadAll(backup)
+				if restored = string(b); restored == "torn" {
+					err = errors.New("not a valid Strata backup")
+				}
+				return coord.Restored{Zxid: 0x1f}, err
+			},
+		}.Open,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,10 +1,9 @@
 // Package admin implements the HTTP admin API and web console of a member or agent: health probes,
 // Prometheus metrics, status, diagnostics, backups and membership changes.
 //
-// Most applications should use package server, which connects this package to a node. Use admin
-// directly to decode API responses such as [Status], or to build a custom server: [Handler] returns
-// an http.Handler that obtains all its data from the callbacks in [Config], and [Access] controls
-// authorization.
+// Package server connects this package to a node, and the CLI decodes responses such as [Status].
+// [Handler] obtains its data from [Config], runs cluster operations on a [Node], and authorizes
+// requests with [Access].
 //
 // The main endpoints are listed below. docs/reference/http-api.md describes all of them.
 //

@@ -23,22 +23,22 @@ type SessionEnd struct {
 
 // endSession serves DELETE /v1/sessions/{id}. A session that does not exist yields status 410,
 // because 404 is the response of a server that lacks the endpoint.
-func (h handler) endSession(w http.ResponseWriter, r *http.Request) {
+func endSession(w http.ResponseWriter, r *http.Request, node Node) {
 	id, err := api.ParseSessionID(r.PathValue("id"))
 	switch {
-	case h.cfg.EndSession == nil:
-		h.notImplemented(w, "ending sessions is not supported by this server")
-		return
 	case err != nil:
 		httpjson.Text(w, http.StatusBadRequest, err.Error())
 		return
 	case !confirmed(w, r, "end-session", "the session's client loses its locks and registrations"):
 		return
 	}
-	end, err := h.cfg.EndSession(r.Context(), id, httpinput.Bool(r, "wait"))
+	end, err := node.EndSession(r.Context(), id, httpinput.Bool(r, "wait"))
 	if err != nil {
 		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrSessionExpired, Status: http.StatusGone})
 		return
 	}
-	httpjson.WriteIndented(w, end)
+	httpjson.WriteIndented(w, SessionEnd{
+		Session: id.String(), Ended: end.Ended, RemainingMS: end.Remaining.Milliseconds(),
+		Ephemerals: append([]string{}, end.Ephemerals...), EphemeralCount: end.EphemeralCount,
+	})
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -17,10 +16,10 @@ func TestEndSessionValidatesRequestAndMapsErrors(t *testing.T) {
 	}
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },
-		EndSession: func(_ context.Context, id tiers.SessionID, wait bool) (SessionEnd, error) {
+		Node: FakeNode{OnEndSession: func(id tiers.SessionID, wait bool) error {
 			call = fmt.Sprint(id, " ", wait)
-			return SessionEnd{}, failures[id]
-		},
+			return failures[id]
+		}}.Open,
 		Access: &Access{Users: func() []User {
 			return []User{{Name: "a", Token: "a", Role: Changes}, {Name: "b", Token: "b", Role: BacksUp}}
 		}},

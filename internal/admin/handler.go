@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -14,11 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api"
-	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // Config supplies the data and operations that [Handler] serves. Only Status is required. An
@@ -71,40 +67,19 @@ type Config struct {
 	Reads func() error
 	// SecurityWarnings implements GET /v1/security. If nil, there are no warnings.
 	SecurityWarnings func(context.Context) []string
-	// Backup implements GET /v1/backup.
-	Backup Backup
-	// Outcome implements /v1/outcome, which reports whether a write was applied.
-	Outcome OutcomeFunc
-	// Members implements GET /v1/members, and ChangeMember implements POST /v1/members/NAME.
-	Members      func(context.Context) ([]MemberStatus, error)
-	ChangeMember ChangeMember
-	// Verify implements GET /v1/verify, which compares the members' replicas.
-	Verify func(ctx context.Context, maxPaths int) (*divergence.Report, error)
-	// Leave implements POST /v1/leave.
-	Leave Leave
-	// PrepareStop implements POST /v1/prepare-stop; see coord.Node.PrepareStop.
-	PrepareStop func(context.Context) error
-	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
-	Upgrade func(context.Context) error
-	// UpgradeStatus and Routes implement GET /v1/upgrade and GET /v1/routes while Status has the role
-	// [RoleAgent]. With any other role, the responses come from Status.
-	UpgradeStatus func(context.Context) (*Upgrade, error)
-	Routes        func(context.Context) (RoutesAnswer, error)
-	// EndSession implements DELETE /v1/sessions/{id}; see coord.Node.EndSession.
-	EndSession func(ctx context.Context, id tiers.SessionID, wait bool) (SessionEnd, error)
-	// Finalize implements POST /v1/finalize, which finalizes a migration from ZooKeeper.
-	Finalize func(context.Context) error
-	// ChangeRoutes implements POST /v1/routes.
-	ChangeRoutes func(context.Context, RouteChange) (RoutesAnswer, error)
-	// Restore implements POST /v1/restore.
-	Restore Restore
-	// RestoreSubtree implements POST /v1/restore/subtree; see coord.Node.RestoreSubtree, whose
-	// package also names the types. If the input is not a valid backup, the error wraps
-	// [ErrBadRequest].
-	RestoreSubtree func(context.Context, io.Reader, api.SubtreeOptions) (api.SubtreeReport, error)
-	// LockHolders implements GET /v1/restore. It returns the timeout of each session that a restore
-	// would wait for.
-	LockHolders func(context.Context) (map[tiers.SessionID]time.Duration, error)
+	// Node returns the node that runs the cluster operations, or an error while the server is
+	// starting or stopping. It is nil if the server has an agent.Agent, and so are the next three.
+	Node func() (Node, error)
+	// Members implements GET /v1/members.
+	Members func(context.Context) ([]MemberStatus, error)
+	// Overview returns a voter's view of the cluster. It is called while Status has the role
+	// [RoleAgent], and therefore lacks those facts.
+	Overview func(context.Context) (Overview, error)
+	// Left is called when POST /v1/leave has removed the member from its cluster.
+	Left func()
+	// DisableBackup and DisableRestore turn off /v1/backup and /v1/restore.
+	DisableBackup, DisableRestore bool
+
 	// Services serves /v1/services and its subpaths, /v1/http_sd and /v1/openapi.yaml. Registering
 	// an instance requires the role [Registers]. Draining an instance, changing a service's policy
 	// and removing a service require the role [Changes].
@@ -239,34 +214,21 @@ func worksDuringStall(path string) bool {
 	return strings.HasPrefix(path, "/debug/pprof/") || strings.HasPrefix(path, "/page/")
 }
 
-// notImplemented responds with 501 to a request for a feature that this process does not provide.
-func (h handler) notImplemented(w http.ResponseWriter, reason string) {
-	if h.monitor.currentStatus().Role == RoleAgent {
-		reason = "this is an agent: send the request to a member"
+// unsupported returns a handler that responds with 501, for a feature that this process lacks.
+func (h handler) unsupported(reason string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		text := reason
+		if h.monitor.currentStatus().Role == RoleAgent {
+			text = agentRefusal
+		}
+		httpjson.Text(w, http.StatusNotImplemented, text)
 	}
-	httpjson.Text(w, http.StatusNotImplemented, reason)
-}
-
-// respondWith responds with the result of get, which an agent may lack.
-func respondWith[T any](
-	h handler, w http.ResponseWriter, r *http.Request, get func(context.Context) (T, error),
-) {
-	if get == nil {
-		h.notImplemented(w, "")
-		return
-	}
-	result, err := get(r.Context())
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.WriteIndented(w, result)
 }
 
 // optional returns next, or a handler that responds with 501 and the given message if next is nil.
 func (h handler) optional(next http.Handler, lacking string) http.HandlerFunc {
 	if next == nil {
-		return func(w http.ResponseWriter, _ *http.Request) { h.notImplemented(w, lacking) }
+		return h.unsupported(lacking)
 	}
 	return next.ServeHTTP
 }

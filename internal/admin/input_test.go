@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 )
 
@@ -83,10 +83,10 @@ func TestBackupAcceptsPythonBoolean(t *testing.T) {
 	var got bool
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },
-		Backup: func(_ context.Context, _ io.Writer, stale bool) error {
+		Node: FakeNode{OnBackup: func(_ io.Writer, stale bool) error {
 			got = stale
 			return nil
-		},
+		}}.Open,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -98,13 +98,13 @@ func TestBackupAcceptsPythonBoolean(t *testing.T) {
 }
 
 func TestRouteChangeAcceptsPythonBooleans(t *testing.T) {
-	var got RouteChange
+	var got coord.RouteChange
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },
-		ChangeRoutes: func(_ context.Context, c RouteChange) (RoutesAnswer, error) {
+		Node: FakeNode{OnChangeRoutes: func(c coord.RouteChange) (coord.RoutePlan, error) {
 			got = c
-			return RoutesAnswer{}, nil
-		},
+			return coord.RoutePlan{}, nil
+		}}.Open,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,22 +1,25 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 func TestLeaveRequiresConfirmationWithMemberName(t *testing.T) {
-	var calls []bool
+	var calls []string
 	leaveErr := error(nil)
 	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
-		Leave: func(_ context.Context, force bool) error {
-			calls = append(calls, force)
+		Left: func() { calls = append(calls, "Left") },
+		Node: FakeNode{Called: func(call string) error {
+			calls = append(calls, call)
 			return leaveErr
-		}})
+		}}.Open})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +48,11 @@ func TestLeaveRequiresConfirmationWithMemberName(t *testing.T) {
 		text != "it is needed\n" {
 		t.Errorf("POST when Leave fails = %d %s, want 409 with the error", code, text)
 	}
-	if len(calls) != 2 || calls[0] || !calls[1] {
-		t.Errorf("force arguments = %v, want [false true]", calls)
+	if want := []string{"Leave false", "Left", "Leave true"}; !slices.Equal(calls, want) {
+		t.Errorf("calls = %q, want %q", calls, want)
+	}
+	leaveErr = tiers.ErrNewConfigNoQuorum
+	if _, text := post("", "leave one"); !strings.Contains(text, "--force") {
+		t.Errorf("POST without a quorum = %s, want the remedy", text)
 	}
 }

@@ -1,11 +1,13 @@
 package admin
 
 import (
-	"context"
+	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // MemberStatus is an element of the response of GET /v1/members. Fields may be added.
@@ -19,23 +21,26 @@ type MemberStatus struct {
 	Quarantined bool `json:"quarantined,omitempty"`
 }
 
-// ChangeMember removes, promotes or demotes a member.
-type ChangeMember func(ctx context.Context, name, change string, force bool) error
-
 // members serves GET /v1/members.
 func (h handler) members(w http.ResponseWriter, r *http.Request) {
-	if h.cfg.Members == nil {
-		h.notImplemented(w, "listing members is not supported by this server")
-		return
-	}
 	list, err := h.cfg.Members(r.Context())
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.WriteIndented(w, list)
+	respond(w, list, err)
 }
 
-// Leave permanently removes the local member from its cluster, after which its process should stop.
-// See coord.Node.Leave for the meaning of force.
-type Leave func(ctx context.Context, force bool) error
+// changeMember implements POST /v1/members/{name}.
+func changeMember(r *http.Request, node Node) error {
+	change := coord.MemberChange(r.URL.Query().Get("change"))
+	return node.ChangeMember(r.Context(), r.PathValue("name"), change, httpinput.Bool(r, "force"))
+}
+
+// leave implements POST /v1/leave.
+func (h handler) leave(r *http.Request, node Node) error {
+	err := node.Leave(r.Context(), httpinput.Bool(r, "force"))
+	switch {
+	case err == nil:
+		h.cfg.Left()
+	case errors.Is(err, tiers.ErrNewConfigNoQuorum):
+		err = fmt.Errorf("%w; remove permanently lost members with \"strata members remove NAME\"; if the other voters are only slow to respond, use --force to leave anyway", err)
+	}
+	return err
+}

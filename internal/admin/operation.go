@@ -3,7 +3,6 @@ package admin
 import (
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
@@ -18,18 +17,13 @@ type operation struct {
 	// affect the wrong member.
 	confirmMember bool
 	effect        string // why the operation needs a confirmation
-	enabled       bool   // Config has the callback that run calls
-	done, lacking string // the responses on success, and if the operation is not enabled
-	run           func(*http.Request) error
+	done          string // the response on success
+	run           func(*http.Request, Node) error
 }
 
 // operation returns the endpoint for op, which requires the role Changes.
 func (h handler) operation(pattern string, op operation) path {
-	return operators(pattern, always(administer), func(w http.ResponseWriter, r *http.Request) {
-		if !op.enabled {
-			h.notImplemented(w, op.lacking)
-			return
-		}
+	return operators(pattern, always(administer), h.requireNode(func(w http.ResponseWriter, r *http.Request) {
 		want := op.confirm
 		if op.confirmMember {
 			want += " " + h.monitor.currentStatus().Member
@@ -37,12 +31,16 @@ func (h handler) operation(pattern string, op operation) path {
 		if !confirmed(w, r, want, op.effect) {
 			return
 		}
-		if err := op.run(r); err != nil {
+		node, err := h.cfg.Node()
+		if err == nil {
+			err = op.run(r, node)
+		}
+		if err != nil {
 			httpjson.Text(w, http.StatusConflict, err.Error())
 			return
 		}
 		httpjson.Text(w, http.StatusOK, op.done)
-	})
+	}))
 }
 
 // confirmed reports whether r's confirmHeader is want. If not, it rejects r and states the effect.
@@ -54,5 +52,3 @@ func confirmed(w http.ResponseWriter, r *http.Request, want, effect string) bool
 		effect+": confirm it with the header "+confirmHeader+": "+want)
 	return false
 }
-
-func forced(r *http.Request) bool { return httpinput.Bool(r, "force") }

@@ -1,37 +1,31 @@
 package admin
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 )
 
-// An upgrade, finalize, leave or member change needs both its callback in Config and the matching
+// An upgrade, finalize, leave or member change needs both a node and the matching
 // Strata-Confirm header.
 func TestOperationsRunOnlyIfEnabledAndConfirmed(t *testing.T) {
 	var ran string
 	var result error
-	run := func(args ...any) error {
-		ran = strings.TrimSpace(fmt.Sprintln(args...))
-		return result
-	}
 	disabled := Config{Status: func() Status { return Status{Member: "one"} }}
-	enabled := disabled
-	enabled.Upgrade = func(context.Context) error { return run("upgrade") }
-	enabled.Finalize = func(context.Context) error { return run("finalize") }
-	enabled.Leave = func(_ context.Context, force bool) error { return run("leave", force) }
-	enabled.ChangeMember = func(_ context.Context, name, change string, force bool) error {
-		return run(change, name, force)
-	}
+	enabled, starting := disabled, disabled
+	enabled.Left = func() {}
+	enabled.Node = FakeNode{Called: func(call string) error {
+		ran = call
+		return result
+	}}.Open
+	starting.Node = func() (Node, error) { return nil, errors.New("starting") }
 	for _, op := range []struct{ url, confirm, call, done string }{
-		{"/v1/upgrade", "upgrade", "upgrade", "done"},
-		{"/v1/finalize", "finalize", "finalize", "done"},
-		{"/v1/leave", "leave one", "leave false", "left"},
-		{"/v1/members/two?change=remove&force=true", "members", "remove two true", "done"},
+		{"/v1/upgrade", "upgrade", "Upgrade", "done"},
+		{"/v1/finalize", "finalize", "FinalizeMigration", "done"},
+		{"/v1/leave", "leave one", "Leave false", "left"},
+		{"/v1/members/two?change=remove&force=true", "members", "ChangeMember two remove true", "done"},
 	} {
 		for _, c := range []struct {
 			cfg                Config
@@ -44,6 +38,7 @@ func TestOperationsRunOnlyIfEnabledAndConfirmed(t *testing.T) {
 			{enabled, op.confirm, errors.New("no quorum"), http.StatusConflict, op.call, "no quorum"},
 			{enabled, "", nil, http.StatusBadRequest, "", "Strata-Confirm: " + op.confirm},
 			{enabled, "leave two", nil, http.StatusBadRequest, "", "Strata-Confirm: " + op.confirm},
+			{starting, op.confirm, nil, http.StatusConflict, "", "starting"},
 			{disabled, op.confirm, nil, http.StatusNotImplemented, "", ""},
 		} {
 			h, err := Handler(c.cfg)

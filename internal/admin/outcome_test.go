@@ -1,26 +1,26 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // /v1/outcome reports whether an earlier write was applied.
 func TestOutcomeEndpointParsesQueryAndMapsErrorsToStatusCodes(t *testing.T) {
 	t.Parallel()
-	var gotQuery OutcomeQuery
-	outcome, outcomeErr := Outcome{Fate: "applied", Zxid: 7}, error(nil)
+	var called string
+	var outcomeErr error
 	h, err := Handler(Config{Status: func() Status { return Status{} },
-		Outcome: func(_ context.Context, q OutcomeQuery) (Outcome, error) {
-			gotQuery = q
-			return outcome, outcomeErr
-		}})
+		Node: FakeNode{Called: func(call string) error {
+			called = call
+			return outcomeErr
+		}}.Open})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,23 +29,26 @@ func TestOutcomeEndpointParsesQueryAndMapsErrorsToStatusCodes(t *testing.T) {
 		h.ServeHTTP(w, httptest.NewRequest(method, "/v1/outcome?"+query, nil))
 		return w.Code, w.Body.String()
 	}
-	if code, body := request(http.MethodGet, "write=1-2-3&within=10m"); code != 200 ||
-		!strings.Contains(body, `"zxid": 7`) ||
-		gotQuery != (OutcomeQuery{Write: "1-2-3", Within: 10 * time.Minute}) {
-		t.Errorf("GET = %d %s, query %+v, want 200 with zxid 7 for write 1-2-3", code, body, gotQuery)
-	}
-	if code, _ := request(http.MethodPost, "session=0x1000000a3ab0001&xid=9"); code != 200 ||
-		gotQuery != (OutcomeQuery{Session: 0x1000000a3ab0001, Xid: 9, Settle: true}) {
-		t.Errorf("POST = %d, query %+v, want 200 and a settling query by session", code, gotQuery)
+	for _, c := range []struct{ method, query, want string }{
+		{http.MethodGet, "write=1-2-3&within=10m", "LookOutcome 1-2-3"},
+		{http.MethodPost, "write=1-2-3", "Outcome 1-2-3"},
+		{http.MethodGet, "session=0x1f&xid=9&within=10m", "OutcomeOf 0x1f 9 10m0s false"},
+		{http.MethodPost, "session=0x1000000a3ab0001&xid=9", "OutcomeOf 0x1000000a3ab0001 9 0s true"},
+	} {
+		code, body := request(c.method, c.query)
+		if code != 200 || !strings.Contains(body, `"zxid": 7`) || called != c.want {
+			t.Errorf("%s %s = %d %s after %q, want 200 with zxid 7 after %q",
+				c.method, c.query, code, body, called, c.want)
+		}
 	}
 	for _, bad := range []string{"", "session=1", "xid=1", "session=x&xid=1",
 		"session=574539671481136&xid=1", "session=1&xid=-1",
-		"write=1-2-3&session=1", "write=1-2-3&within=-1s"} {
+		"write=x", "write=1-2-3&session=1", "write=1-2-3&within=-1s"} {
 		if code, body := request(http.MethodGet, bad); code != 400 {
 			t.Errorf("GET with %q = %d %s, want 400", bad, code, body)
 		}
 	}
-	for want, err := range map[int]error{400: fmt.Errorf("%w: none", ErrBadRequest),
+	for want, err := range map[int]error{400: fmt.Errorf("%w: none", tiers.ErrBadArguments),
 		503: errors.New("no majority")} {
 		outcomeErr = err
 		if code, body := request(http.MethodGet, "write=1-2-3"); code != want || !strings.Contains(body,

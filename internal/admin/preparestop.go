@@ -4,17 +4,13 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpinput"
-	"github.com/strata-coord/strata/internal/plannedstop"
 )
 
 // prepareStop implements POST /v1/prepare-stop.
-func (h handler) prepareStop(r *http.Request) error {
-	ctx := r.Context()
-	if httpinput.Bool(r, "demote") {
-		ctx = plannedstop.WithDemotion(ctx)
-	}
-	return h.cfg.PrepareStop(ctx)
+func prepareStop(r *http.Request, node Node) error {
+	return node.PrepareStopWith(r.Context(), coord.StopOptions{Demote: httpinput.Bool(r, "demote")})
 }
 
 // stopWarnings returns the entries of Status.Warnings for planned stops.

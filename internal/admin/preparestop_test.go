@@ -1,23 +1,20 @@
 package admin
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/strata-coord/strata/internal/plannedstop"
 )
 
 func TestPrepareStopDemotesOnlyOnRequest(t *testing.T) {
 	var demotes bool
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },
-		PrepareStop: func(ctx context.Context) error {
-			demotes = plannedstop.WantsDemotion(ctx)
+		Node: FakeNode{Called: func(call string) error {
+			demotes = call == "PrepareStop true"
 			return nil
-		},
+		}}.Open,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -13,11 +14,7 @@ import (
 
 // restoreSubtree serves POST /v1/restore/subtree. It has its own path and confirmation, so that
 // a lost parameter cannot turn the request into a restore of the whole tree.
-func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
-	if h.cfg.RestoreSubtree == nil {
-		h.notImplemented(w, "this member does not allow restores through the admin API")
-		return
-	}
+func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request, node Node) {
 	options := api.SubtreeOptions{Path: r.URL.Query().Get("path"),
 		DryRun: httpinput.Bool(r, "dry-run"), Overwrite: httpinput.Bool(r, "overwrite")}
 	if options.Path == "" {
@@ -34,13 +31,9 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
 	audited := audit.Context(r.Context(), true)
 	log.InfoContext(audited, "audit: subtree restore started")
 	logqueue.Flush(r.Context(), log)
-	report, err := h.cfg.RestoreSubtree(r.Context(), r.Body, options)
+	report, err := node.RestoreSubtree(r.Context(), r.Body, options)
 	log.InfoContext(audited, "audit: subtree restore finished",
 		"complete", err == nil && report.Failed == 0,
 		"created", report.Created, "overwritten", report.Overwritten)
-	if err != nil {
-		httpjson.Error(w, err, invalidRequest)
-		return
-	}
-	httpjson.WriteIndented(w, report)
+	respond(w, report, badRequestIf(err, coord.ErrBackup))
 }

@@ -1,8 +1,6 @@
 package admin_test
 
 import (
-	"context"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -43,14 +41,16 @@ func TestRestoreRequestsNeverIgnoreSubtreeParameters(t *testing.T) {
 		var log strings.Builder
 		h, err := admin.Handler(admin.Config{
 			Status: leaderStatus, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-			Restore: func(context.Context, io.Reader, bool) (admin.Restored, error) {
-				t.Errorf("POST %s replaced the whole tree", c.target)
-				return admin.Restored{}, nil
-			},
-			RestoreSubtree: func(_ context.Context, _ io.Reader, o api.SubtreeOptions) (api.SubtreeReport, error) {
-				got = o
-				return api.SubtreeReport{}, nil
-			},
+			Node: admin.FakeNode{
+				Called: func(call string) error {
+					t.Errorf("POST %s called %s, want no restore of the whole tree", c.target, call)
+					return nil
+				},
+				OnRestoreSubtree: func(o api.SubtreeOptions) error {
+					got = o
+					return nil
+				},
+			}.Open,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -1,28 +1,25 @@
 package admin_test
 
 import (
-	"context"
-	"io"
 	"net/http"
 	"net/http/httptest"
-	"strconv"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/admin"
 )
 
 func TestRestoreParameterSelectsLockHolders(t *testing.T) {
-	const notCalled = "not called"
+	const notCalled = ""
 	for query, want := range map[string]string{
-		"": "false", "?wait=all": "false", "?wait=none": "true",
+		"": "Restore", "?wait=all": "Restore", "?wait=none": "RestoreNow",
 		"?wait=true": notCalled,
 	} {
 		got := notCalled
 		h, err := admin.Handler(admin.Config{Status: leaderStatus,
-			Restore: func(_ context.Context, _ io.Reader, now bool) (admin.Restored, error) {
-				got = strconv.FormatBool(now)
-				return admin.Restored{}, nil
-			}})
+			Node: admin.FakeNode{Called: func(call string) error {
+				got = call
+				return nil
+			}}.Open})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +30,7 @@ func TestRestoreParameterSelectsLockHolders(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if got != want {
-			t.Errorf("argument now of a restore with %q = %v (status %d), want %v", query, got, w.Code, want)
+			t.Errorf("a restore with %q called %q (status %d), want %q", query, got, w.Code, want)
 		}
 		if want == notCalled && w.Code != http.StatusBadRequest {
 			t.Errorf("status of a restore with %q = %d, want 400", query, w.Code)

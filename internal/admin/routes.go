@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"net/http"
 	"time"
 
@@ -38,50 +39,87 @@ type RouteEffect struct {
 	Appear     int      `json:"appear"`     // znodes in the new tree that become visible
 }
 
-// RouteChange is a requested change to the cluster's routes.
-type RouteChange struct {
-	Set    []string // routes to add or replace, such as "/services=eventual"
-	Remove []string // prefixes whose routes are removed
-	Hide   bool     // allow the change even if it hides existing znodes
-	Move   bool     // carry znodes to or from the eventual tier
-	Dry    bool     // report the effects without applying the change
-	// DiscardHidden allows a move to delete the hidden znodes in its destination.
-	DiscardHidden bool
-}
-
 // routes serves GET /v1/routes.
 func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.currentStatus()
 	if s.Role == RoleAgent {
-		respondWith(h, w, r, h.cfg.Routes)
+		o, err := h.overview(r.Context())
+		respond(w, o.Routes, err)
 		return
 	}
-	httpjson.WriteIndented(w,
-		RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince})
+	httpjson.WriteIndented(w, RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince})
 }
 
 // changeRoutes serves POST /v1/routes, which requires the header "Strata-Confirm: routes". A
 // request with dry=true only reports the effects, and needs no confirmation.
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: httpinput.Bool(r, "hide"),
-		Move: httpinput.Bool(r, "move"), Dry: httpinput.Bool(r, "dry"),
-		DiscardHidden: httpinput.Bool(r, "discard-hidden")}
 	switch {
-	case h.cfg.ChangeRoutes == nil:
-		h.notImplemented(w, "route changes are not supported by this server")
-		return
-	case len(c.Set)+len(c.Remove) == 0:
+	case len(q["set"])+len(q["remove"]) == 0:
 		httpjson.Text(w, http.StatusBadRequest,
 			"no route change specified: use ?set=PREFIX=TIER or ?remove=PREFIX")
 		return
-	case !c.Dry && !confirmed(w, r, "routes", "a route change can hide znodes from clients"):
+	case !httpinput.Bool(r, "dry") &&
+		!confirmed(w, r, "routes", "a route change can hide znodes from clients"):
 		return
 	}
-	a, err := h.cfg.ChangeRoutes(r.Context(), c)
+	a, err := h.runRouteChange(r)
 	if err != nil {
 		httpjson.Text(w, http.StatusConflict, err.Error())
 		return
 	}
 	httpjson.WriteIndented(w, a)
+}
+
+// runRouteChange makes the change that the parameters of r describe.
+func (h handler) runRouteChange(r *http.Request) (a RoutesAnswer, err error) {
+	node, err := h.cfg.Node()
+	if err != nil {
+		return a, err
+	}
+	change := coord.RouteChange{
+		Remove: r.URL.Query()["remove"], Hide: httpinput.Bool(r, "hide"),
+		Move: httpinput.Bool(r, "move"), Dry: httpinput.Bool(r, "dry"),
+		DiscardHidden: httpinput.Bool(r, "discard-hidden"),
+	}
+	for _, spec := range r.URL.Query()["set"] {
+		route, err := clusterconf.ParseRoute(spec)
+		if err != nil {
+			return a, fmt.Errorf("%q: %w", spec, err)
+		}
+		change.Set = append(change.Set, route)
+	}
+	plan, err := node.ChangeRoutes(r.Context(), change)
+	if err != nil {
+		return a, err
+	}
+
+	a = planJSON(plan)
+	switch {
+	case change.Dry:
+	case h.monitor.currentStatus().Role == RoleAgent:
+		o, _ := h.overview(r.Context()) // the change has succeeded, even if its time stays unknown
+		a.Since = o.Routes.Since
+	default:
+		a.Since = new(node.Settings().Since)
+	}
+	return a, nil
+}
+
+// planJSON converts plan. Empty lists in it become arrays instead of null.
+func planJSON(plan coord.RoutePlan) RoutesAnswer {
+	a := RoutesAnswer{Routes: plan.Routes, Move: plan.Move}
+	for _, e := range plan.Effects {
+		x := RouteEffect{Prefix: e.Prefix, From: e.From, To: e.To, Hidden: e.Hidden,
+			Ephemerals: e.Ephemerals, Appear: e.Appear, Sessions: []string{}}
+		for _, id := range e.Sessions {
+			x.Sessions = append(x.Sessions, id.String())
+		}
+		a.Effects = append(a.Effects, x)
+	}
+	if m := a.Move; m != nil {
+		m.Obstacles, m.Gaps = append([]string{}, m.Obstacles...), append([]string{}, m.Gaps...)
+		m.Clients = append([]coord.AffectedClient{}, m.Clients...)
+	}
+	return a
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -12,14 +11,14 @@ import (
 )
 
 func TestRouteChangesRequireConfirmationExceptInDryRun(t *testing.T) {
-	var changes []RouteChange
+	var changes []coord.RouteChange
 	changeErr := error(nil)
 	h, err := Handler(Config{
 		Status: func() Status { return Status{Routes: []coord.Route{{Prefix: "/", Tier: "strong"}}} },
-		ChangeRoutes: func(_ context.Context, c RouteChange) (RoutesAnswer, error) {
+		Node: FakeNode{OnChangeRoutes: func(c coord.RouteChange) (coord.RoutePlan, error) {
 			changes = append(changes, c)
-			return RoutesAnswer{Effects: []RouteEffect{{Prefix: "/x", Hidden: 3}}}, changeErr
-		},
+			return coord.RoutePlan{Effects: []coord.RouteEffect{{Prefix: "/x", Hidden: 3}}}, changeErr
+		}}.Open,
 	})
 	if err != nil {
 		t.Fatal(err)

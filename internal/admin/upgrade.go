@@ -20,11 +20,18 @@ type Upgrade struct {
 func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	switch s := h.monitor.currentStatus(); {
 	case s.Role == RoleAgent:
-		respondWith(h, w, r, h.cfg.UpgradeStatus)
+		o, err := h.overview(r.Context())
+		respond(w, o.Upgrade, err)
 	case s.Upgrade == nil:
 		httpjson.Text(w, http.StatusServiceUnavailable,
 			"the feature level is unknown until this member has opened its data directory")
 	default:
 		httpjson.WriteIndented(w, s.Upgrade)
 	}
+}
+
+// raiseLevel implements POST /v1/upgrade.
+func raiseLevel(r *http.Request, node Node) error {
+	_, err := node.Upgrade(r.Context())
+	return err
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -11,10 +10,10 @@ import (
 func TestUpgradeRequiresConfirmation(t *testing.T) {
 	calls, upgradeErr := 0, error(nil)
 	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
-		Upgrade: func(context.Context) error {
+		Node: FakeNode{Called: func(string) error {
 			calls++
 			return upgradeErr
-		}})
+		}}.Open})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,7 @@ func (s *Status) Quarantined() bool {
 }
 
 // verify serves GET /v1/verify. The parameter limit is the maximum number of paths to list.
-func (h handler) verify(w http.ResponseWriter, r *http.Request) {
-	if h.cfg.Verify == nil {
-		h.notImplemented(w, "comparing members is not supported by this server")
-		return
-	}
+func verify(w http.ResponseWriter, r *http.Request, node Node) {
 	limit := divergence.DefaultPaths
 	if text := r.URL.Query().Get("limit"); text != "" {
 		var err error
@@ -30,12 +26,8 @@ func (h handler) verify(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	report, err := h.cfg.Verify(r.Context(), limit)
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.WriteIndented(w, report)
+	report, err := node.CompareMembers(r.Context(), limit)
+	respond(w, report, err)
 }
 
 // checksumWarnings returns the entries of Status.Warnings for differences between replicas.

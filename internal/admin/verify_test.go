@@ -1,7 +1,6 @@
 package admin_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,10 +10,7 @@ import (
 )
 
 func TestVerifyEndpointValidatesLimitParameter(t *testing.T) {
-	s := serve(t, admin.Config{Status: leaderStatus,
-		Verify: func(_ context.Context, maxPaths int) (*divergence.Report, error) {
-			return &divergence.Report{TotalPaths: maxPaths}, nil
-		}})
+	s := serve(t, admin.Config{Status: leaderStatus, Node: admin.FakeNode{}.Open})
 	for query, want := range map[string]string{
 		"": `"total_paths": 100`, "?limit=7": `"total_paths": 7`,
 		"?limit=0": "400 invalid", "?limit=10001": "400 invalid", "?limit=x": "400 invalid",
