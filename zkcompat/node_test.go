@@ -35,7 +35,12 @@ type (
 // wrappings are the ways in which an application can hide its node from the listener.
 var wrappings = map[string]func(*zkcompat.Config, tiers.Provider){
 	"nothing wrapped": func(*zkcompat.Config, tiers.Provider) {},
-	"tier wrapped":    func(c *zkcompat.Config, _ tiers.Provider) { c.Tier = applicationTier{c.Tier} },
+	"explicit readiness": func(c *zkcompat.Config, node tiers.Provider) {
+		if member, ok := node.(*coord.Node); ok && member.Status().Role == coord.Voter {
+			c.Ready = member.ReadyErr
+		}
+	},
+	"tier wrapped": func(c *zkcompat.Config, _ tiers.Provider) { c.Tier = applicationTier{c.Tier} },
 	"sessions wrapped": func(c *zkcompat.Config, _ tiers.Provider) {
 		c.Sessions = applicationSessions{c.Sessions.(tiers.SafeSessions)}
 	},
@@ -198,7 +203,8 @@ func TestListenerOfMemberAppliesClusterLimits(t *testing.T) {
 // agentKinds start a cluster whose node 1 reaches the only voter, node 0, as an agent.
 var agentKinds = map[string]func(t *testing.T) (*coordtest.Cluster, tiers.Provider){
 	"package agent": func(t *testing.T) (*coordtest.Cluster, tiers.Provider) {
-		c := seeded.NewCluster(t, 1)
+		// This member trusts no agent, so it accepts a login only with its password.
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Standalone = true }))
 		return c, c.Agent(c.AddAgent(func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} }))
 	},
 	"role Auto": func(t *testing.T) (*coordtest.Cluster, tiers.Provider) {
