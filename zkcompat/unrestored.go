@@ -47,21 +47,19 @@ func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
 	h.unrestored[tree].add(path)
 }
 
+// hasUnrestored reports whether the client has yet to restore a watch. h may be nil.
+func (h *horizon) hasUnrestored() bool { return h != nil && len(h.unrestored) > 0 }
+
 // passesUnrestored reports whether s could show a change that a watch in horizon.unrestored has
 // missed. Its tree serves again, perhaps without a quorum, so the client must reconnect now instead
-// of waiting for closeInterrupted. Callers hold mu.
+// of waiting for closeInterrupted. Callers hold mu, and have checked hasUnrestored.
 //
 // In the replicated tree, checkHorizon covers all results except those of an offline cache. Those
 // count only if they return a watched znode, which proves that the next connection can restore the
 // watch. A listing does not, because the znode may be on a strong route. Other trees have no zxids
 // to prove that the watches have missed nothing, so all their results from a member count.
 func (o *output) passesUnrestored(s *slot) bool {
-	h := o.horizon
-	if h == nil || len(h.unrestored) == 0 {
-		return false
-	}
-
-	unchecked := s.receipt.View.Unchecked
+	h, unchecked := o.horizon, s.receipt.View.Unchecked
 	passes := func(path string, v *view, seq tiers.Seq, err error) bool {
 		if path == "" || codeOf(err) == jute.CodeConnectionLoss {
 			return false
