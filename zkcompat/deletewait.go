@@ -32,7 +32,7 @@ var errValueLost = fmt.Errorf("%w: a delete was dropped, because an earlier read
 // trackValueRead records s, which has just been queued, if it reads a value at an agent. Callers
 // hold mu.
 func (o *output) trackValueRead(s *slot) {
-	if o.conn == nil || !o.conn.srv.host.Agent {
+	if !o.conn.srv.host.Agent {
 		return
 	}
 	if s.op == jute.OpGetData || s.op == jute.OpMultiRead {
@@ -44,7 +44,7 @@ func (o *output) trackValueRead(s *slot) {
 // finishValueReads forgets the reads whose replies the sender has taken. Callers hold mu, and no
 // write is in progress.
 func (o *output) finishValueReads() {
-	if o.conn == nil || o.conn.lease.Load() == nil || o.dead != nil {
+	if o.conn.lease.Load() == nil || o.dead != nil {
 		return
 	}
 	a := o.conn.lease.Load()

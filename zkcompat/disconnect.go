@@ -20,9 +20,7 @@ const (
 // interrupt records that a request has failed for lack of service. Callers hold mu.
 func (o *output) interrupt() {
 	o.interrupted = true
-	if o.conn != nil {
-		o.conn.srv.interruptions.Set()
-	}
+	o.conn.srv.interruptions.Set()
 }
 
 // service returns the mode reported to the client, and whether a request has failed since.

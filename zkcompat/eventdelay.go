@@ -32,7 +32,7 @@ type eventSubject struct {
 // eventDelay returns the connection's event-delay state, or nil if the connection is not
 // rate-limited. Callers hold mu.
 func (o *output) eventDelay() *eventDelay {
-	if o.conn == nil || o.conn.throttle == nil || o.conn.throttle.events.pass == nil {
+	if o.conn.throttle == nil || o.conn.throttle.events.pass == nil {
 		return nil
 	}
 	return &o.conn.throttle.events

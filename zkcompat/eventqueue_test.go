@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -12,20 +13,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// testOutput drives an output without a connection. Paths below /e are in the eventual tree, and
+// testOutput drives an output that no goroutine sends. Paths below /e are in the eventual tree, and
 // all others in the replicated tree.
 type testOutput struct {
-	output
+	*output
 	t        *testing.T
 	requests []*slot
 }
 
 func newTestOutput(t *testing.T) *testOutput {
-	o := &testOutput{t: t}
-	o.init(nil, func(path string) tiers.Contract {
+	s := &Server{writers: new(writers), contract: func(path string) tiers.Contract {
 		return tiers.Contract{Tier: "test", ReplicatedZxids: !isEventual(path)}
-	})
-	return o
+	}}
+	s.shares.init()
+	return &testOutput{output: &newConn(s, netip.AddrPort{}).out, t: t}
 }
 
 func isEventual(path string) bool { return strings.HasPrefix(path, "/e") }

@@ -102,18 +102,12 @@ func (c *conn) awaitShare() {
 }
 
 // share returns the connection's current limit on requests in flight. Callers hold mu.
-func (o *output) share() int {
-	if o.conn == nil {
-		return maxSlots
-	}
-	return int(o.conn.srv.shares.each.Load())
-}
+func (o *output) share() int { return int(o.conn.srv.shares.each.Load()) }
 
 // waitsForClient reports whether an agent's next reply is ready, and waits behind a send. Replies
 // that the reader is only collecting for one write do not count. Callers hold mu.
 func (o *output) waitsForClient() bool {
-	return o.claimed && len(o.slots) > 0 && o.slots[0].filled &&
-		o.conn != nil && o.conn.srv.host.Agent
+	return o.claimed && o.hasReadyReply() && o.conn.srv.host.Agent
 }
 
 // usedShare returns the number of requests that count toward the share. Callers hold mu.
