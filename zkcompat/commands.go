@@ -10,80 +10,56 @@ import (
 	"strings"
 )
 
-// errNoCommand indicates that an AdminServer command is unknown or does not apply to Strata.
-var errNoCommand = errors.New("not supported")
-
-// commands maps the canonical names of ZooKeeper's AdminServer commands to their implementations.
-var commands = map[string]func(o *console, arg func(string) string) (Fields, error){
-	"configuration":         fields((*console).confFields),
-	"connection_stat_reset": fields(func(o *console) Fields { o.crst(nil); return nil }),
-	"connections":           fields((*console).connectionFields),
-	"dirs":                  fields((*console).dirFields),
-	"dump":                  fields(func(o *console) Fields { return o.lists().dumpFields() }),
-	"environment":           fields((*console).environment),
-	"get_trace_mask": fields(
-		func(o *console) Fields { return Fields{{"tracemask", o.trace.Load()}} },
-	),
-	"hash": fields(func(*console) Fields { return Fields{{"digests", []any{}}} }),
+// commands maps the canonical names of the AdminServer commands that cannot fail to their
+// implementations. Server.Command has the others.
+var commands = map[string]func(*console) Fields{
+	"configuration":         (*console).confFields,
+	"connection_stat_reset": func(o *console) Fields { o.crst(nil); return nil },
+	"connections":           (*console).connectionFields,
+	"dirs":                  (*console).dirFields,
+	"dump":                  (*console).dumpFields,
+	"environment":           (*console).environment,
+	"get_trace_mask":        func(o *console) Fields { return Fields{{"tracemask", o.trace.Load()}} },
+	"hash":                  func(*console) Fields { return Fields{{"digests", []any{}}} },
 	// Do not report the configuration, because it may contain secrets.
-	"initial_configuration": fields(
-		func(*console) Fields { return Fields{{"initial_configuration", nil}} },
-	),
-	"is_read_only": fields(
-		func(o *console) Fields { return Fields{{"read_only", o.srv.host.ReadOnly()}} },
-	),
-	"last_snapshot": fields((*console).lastSnapshot),
-	"leader":        (*console).leader,
-	"monitor":       fields((*console).monitor),
+	"initial_configuration": func(*console) Fields { return Fields{{"initial_configuration", nil}} },
+	"is_read_only":          func(o *console) Fields { return Fields{{"read_only", o.srv.host.ReadOnly()}} },
+	"last_snapshot":         (*console).lastSnapshot,
+	"monitor":               (*console).monitor,
 	// Members keep no connection statistics about observers, so there is nothing to reset.
-	"observer_connection_stat_reset": fields(func(*console) Fields { return nil }),
-	"observers":                      fields((*console).observers),
-	"restore": refused(
-		"POST the backup, with Content-Type: application/octet-stream, or use strata restore",
-	),
-	"ruok":           fields(func(*console) Fields { return nil }),
-	"server_stats":   fields((*console).serverStats),
-	"set_trace_mask": (*console).traceMaskCommand,
-	"snapshot": refused(
-		"backups can only be streamed to the caller: omit streaming=false, or use strata backup",
-	),
-	"stat_reset": fields(func(o *console) Fields { o.srst(nil); return nil }),
-	"stats": fields(
-		func(o *console) Fields { return append(o.serverStats(), o.connectionFields()...) },
-	),
-	"system_properties": fields(systemProperties),
-	"voting_view":       fields((*console).votingView),
-	"watch_summary":     fields((*console).watchFields),
-	"watches": fields(
-		func(o *console) Fields {
-			return Fields{{"session_id_to_watched_paths", o.lists().pathsBySession()}}
-		},
-	),
-	"watches_by_path": fields(
-		func(o *console) Fields {
-			return Fields{{"path_to_session_ids", o.lists().sessionsByPath()}}
-		},
-	),
-	"zabstate": fields((*console).zabState),
+	"observer_connection_stat_reset": func(*console) Fields { return nil },
+
+	"observers":         (*console).observers,
+	"ruok":              func(*console) Fields { return nil },
+	"server_stats":      (*console).serverStats,
+	"stat_reset":        func(o *console) Fields { o.srst(nil); return nil },
+	"stats":             func(o *console) Fields { return append(o.serverStats(), o.connectionFields()...) },
+	"system_properties": systemProperties,
+	"voting_view":       (*console).votingView,
+	"watch_summary":     (*console).watchSummary,
+	"watches":           (*console).pathsBySession,
+	"watches_by_path":   (*console).sessionsByPath,
+	"zabstate":          (*console).zabState,
 }
 
 // Command runs the ZooKeeper AdminServer command with the given canonical name. The arg function
 // returns the value of a named argument, or "" if it is missing. Command returns an error if the
 // command is unsupported or its arguments are invalid. It is safe for concurrent use.
 func (s *Server) Command(name string, arg func(string) string) (Fields, error) {
-	f := commands[name]
-	if f == nil {
-		return nil, fmt.Errorf("the command %s is %w", name, errNoCommand)
+	switch name {
+	case "leader":
+		return s.console.leader()
+	case "set_trace_mask":
+		return s.console.traceMaskCommand(arg("traceMask"))
+	case "restore":
+		return nil, errors.New("POST the backup, with Content-Type: application/octet-stream, or use strata restore")
+	case "snapshot":
+		return nil, errors.New("backups can only be streamed to the caller: omit streaming=false, or use strata backup")
 	}
-	return f(&s.console, arg)
-}
-
-func fields(f func(*console) Fields) func(*console, func(string) string) (Fields, error) {
-	return func(o *console, _ func(string) string) (Fields, error) { return f(o), nil }
-}
-
-func refused(cause string) func(*console, func(string) string) (Fields, error) {
-	return func(*console, func(string) string) (Fields, error) { return nil, errors.New(cause) }
+	if command := commands[name]; command != nil {
+		return command(&s.console), nil
+	}
+	return nil, fmt.Errorf("the command %s is not supported", name)
 }
 
 func (o *console) confFields() Fields {
@@ -188,15 +164,6 @@ func (o *console) serverStats() Fields {
 	}
 }
 
-func (o *console) watchFields() Fields {
-	sessions, paths, watches := o.lists().watchSummary()
-	return Fields{
-		{"num_connections", sessions},
-		{"num_paths", paths},
-		{"num_total_watches", watches},
-	}
-}
-
 func (o *console) lastSnapshot() Fields {
 	i := o.srv.info()
 	at := int64(0)
@@ -206,7 +173,7 @@ func (o *console) lastSnapshot() Fields {
 	return Fields{{"zxid", i.SnapshotZxid.String()}, {"timestamp", at}}
 }
 
-func (o *console) leader(func(string) string) (Fields, error) {
+func (o *console) leader() (Fields, error) {
 	i := o.srv.info()
 	if i.LeaderAddress == "" {
 		return nil, errors.New("server is not initialized")
@@ -291,8 +258,8 @@ func (o *console) zabState() Fields {
 	}
 }
 
-func (o *console) traceMaskCommand(arg func(string) string) (Fields, error) {
-	mask, err := strconv.ParseInt(arg("traceMask"), 10, 64)
+func (o *console) traceMaskCommand(text string) (Fields, error) {
+	mask, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return nil, errors.New("setTraceMask requires long traceMask argument")
 	}

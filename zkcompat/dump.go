@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,29 +15,25 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// lists formats a server's sessions, connections and watches for four-letter words and AdminServer
-// commands.
-type lists struct{ srv *Server }
-
 // ephemeralsTimeout limits how long "dump" on an agent waits for the lists of ephemeral znodes.
 const ephemeralsTimeout = 2 * time.Second
 
 // sessions returns the sessions that the four-letter word "dump" lists. An agent has no session
 // table, so it lists those of the connected clients, with the latest time at which each could
 // expire.
-func (l lists) sessions() []zkhost.Session {
-	list := l.srv.host.SessionList()
-	if list != nil || !l.srv.host.Agent {
+func (o *console) sessions() []zkhost.Session {
+	list := o.srv.host.SessionList()
+	if list != nil || !o.srv.host.Agent {
 		return list
 	}
-	ctx, cancel := context.WithTimeout(l.srv.ctx, ephemeralsTimeout)
+	ctx, cancel := context.WithTimeout(o.srv.ctx, ephemeralsTimeout)
 	defer cancel()
 	reads := make(map[tiers.SessionID]*tiers.Pending)
-	for _, c := range l.srv.clients.all() {
+	for _, c := range o.srv.clients.all() {
 		if a := c.lease.Load(); a != nil && reads[a.ID] == nil {
 			list = append(list, zkhost.Session{ID: a.ID, Timeout: a.Timeout, Heard: time.Now()})
 			q := tiers.Query{Want: tiers.WantEphemerals, Session: a.ID, Local: c.readOnly}
-			reads[a.ID] = l.srv.cfg.Tier.Follow(ctx, q, nil)
+			reads[a.ID] = o.srv.cfg.Tier.Follow(ctx, q, nil)
 		}
 	}
 	for i := range list {
@@ -54,16 +51,16 @@ type buckets map[int64][]tiers.SessionID
 
 // expiry returns the time, in Unix milliseconds, at which the session expires unless its client
 // sends a heartbeat.
-func (l lists) expiry(x *zkhost.Session) int64 {
-	tick := max(ms(l.srv.cfg.Tick), 1)
+func (o *console) expiry(x *zkhost.Session) int64 {
+	tick := max(ms(o.srv.cfg.Tick), 1)
 	return (x.Heard.Add(x.Timeout).UnixMilli()/tick + 1) * tick
 }
 
-func (l lists) buckets(list []zkhost.Session) buckets {
+func (o *console) buckets(list []zkhost.Session) buckets {
 	b := make(buckets)
 	for i := range list {
 		if x := &list[i]; x.Timeout > 0 && !x.Heard.IsZero() {
-			at := l.expiry(x)
+			at := o.expiry(x)
 			b[at] = append(b[at], x.ID)
 		}
 	}
@@ -84,10 +81,10 @@ func javaDate(millis int64) string {
 
 // dump implements the four-letter word "dump", which lists sessions, ephemeral znodes and
 // connections.
-func (l lists) dump() string {
-	list := l.sessions()
+func (o *console) dump(*conn) string {
+	list := o.sessions()
 	var b strings.Builder
-	sets := l.buckets(list)
+	sets := o.buckets(list)
 	fmt.Fprintf(&b, "SessionTracker dump:\nSession Sets (%d)/(%d):\n", len(sets), sets.count())
 	for _, at := range slices.Sorted(maps.Keys(sets)) {
 		fmt.Fprintf(&b, "%d expire at %s:\n", len(sets[at]), javaDate(at))
@@ -104,23 +101,23 @@ func (l lists) dump() string {
 			fmt.Fprintf(&b, "\t%s\n", path)
 		}
 	}
-	l.dumpConnections(&b, list)
+	o.dumpConnections(&b, list)
 	return b.String()
 }
 
 // dumpConnections lists connections by timeout: the session's expiry time, or the handshake
 // deadline for a connection without a session.
-func (l lists) dumpConnections(b *strings.Builder, list []zkhost.Session) {
+func (o *console) dumpConnections(b *strings.Builder, list []zkhost.Session) {
 	expires := make(map[tiers.SessionID]int64)
 	for i := range list {
-		expires[list[i].ID] = l.expiry(&list[i])
+		expires[list[i].ID] = o.expiry(&list[i])
 	}
 	sets := make(map[int64][]*conn)
-	all := l.srv.clients.all()
+	all := o.srv.clients.all()
 	for _, c := range all {
 		at, ok := expires[c.session()]
 		if !ok {
-			at = c.since.Add(l.srv.cfg.HandshakeTimeout).UnixMilli()
+			at = c.since.Add(o.srv.cfg.HandshakeTimeout).UnixMilli()
 		}
 		sets[at] = append(sets[at], c)
 	}
@@ -135,10 +132,10 @@ func (l lists) dumpConnections(b *strings.Builder, list []zkhost.Session) {
 }
 
 // dumpFields implements the AdminServer command "dump".
-func (l lists) dumpFields() Fields {
-	list := l.sessions()
+func (o *console) dumpFields() Fields {
+	list := o.sessions()
 	expiry, owners := Fields{}, Fields{}
-	sets := l.buckets(list)
+	sets := o.buckets(list)
 	for _, at := range slices.Sorted(maps.Keys(sets)) {
 		expiry.add(strconv.FormatInt(at, 10), sets[at])
 	}
@@ -150,103 +147,103 @@ func (l lists) dumpFields() Fields {
 	return Fields{{"expiry_time_to_session_ids", expiry}, {"session_id_to_ephemeral_paths", owners}}
 }
 
-// dataWatch identifies a data watch by its session and path.
-type dataWatch struct {
-	session tiers.SessionID
-	path    string
+// dataWatches indexes the data watches of a server's connections. Each list is sorted.
+type dataWatches struct {
+	bySession map[tiers.SessionID][]string
+	byPath    map[string][]tiers.SessionID
+	count     int
 }
 
-// watches returns the data watches of this server's connections, sorted by session and path.
-// ZooKeeper's watch listings omit child watches too.
-func (l lists) watches() (ws []dataWatch) {
-	l.srv.host.EachDataWatch(func(w tiers.Watcher, path string) {
-		if c, ok := w.(*conn); ok && c.srv == l.srv {
-			ws = append(ws, dataWatch{c.session(), path})
+// dataWatches returns the current watches. ZooKeeper's listings omit child watches too.
+func (o *console) dataWatches() dataWatches {
+	ws := dataWatches{bySession: map[tiers.SessionID][]string{}, byPath: map[string][]tiers.SessionID{}}
+	o.srv.host.EachDataWatch(func(w tiers.Watcher, path string) {
+		if c, ok := w.(*conn); ok && c.srv == o.srv {
+			ws.bySession[c.session()] = append(ws.bySession[c.session()], path)
+			ws.count++
 		}
 	})
-	slices.SortFunc(ws, func(a, b dataWatch) int {
-		return cmp.Or(cmp.Compare(a.session, b.session), strings.Compare(a.path, b.path))
-	})
+
+	// EachDataWatch blocks new watches, so the remaining work follows it.
+	for id, paths := range sortedByKey(ws.bySession) {
+		slices.Sort(paths)
+		for _, path := range paths {
+			ws.byPath[path] = append(ws.byPath[path], id)
+		}
+	}
 	return ws
 }
 
+// sortedByKey iterates over m in the order of its keys.
+func sortedByKey[K cmp.Ordered, V any](m map[K]V) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		for _, key := range slices.Sorted(maps.Keys(m)) {
+			if !yield(key, m[key]) {
+				return
+			}
+		}
+	}
+}
+
 // countWatches counts the watches of this server's connections, of all scopes.
-func (l lists) countWatches() (n int) {
-	for _, c := range l.srv.clients.all() {
-		n += l.srv.host.WatchesOf(c)
+func (o *console) countWatches() (n int) {
+	for _, c := range o.srv.clients.list() {
+		n += o.srv.host.WatchesOf(c)
 	}
 	return n
 }
 
-// watchSummary returns the number of data watches, and of the distinct sessions and paths that have
-// them.
-func (l lists) watchSummary() (sessions, paths, watches int) {
-	bySession, byPath := make(map[tiers.SessionID]bool), make(map[string]bool)
-	ws := l.watches()
-	for _, w := range ws {
-		bySession[w.session], byPath[w.path] = true, true
-	}
-	return len(bySession), len(byPath), len(ws)
-}
-
-func (l lists) wchs() string {
-	sessions, paths, watches := l.watchSummary()
-	return fmt.Sprintf("%d connections watching %d paths\nTotal watches:%d\n", sessions, paths,
-		watches)
+func (o *console) wchs(*conn) string {
+	ws := o.dataWatches()
+	return fmt.Sprintf("%d connections watching %d paths\nTotal watches:%d\n",
+		len(ws.bySession), len(ws.byPath), ws.count)
 }
 
 // wchc implements the four-letter word "wchc", which lists watched paths by session.
-func (l lists) wchc() string {
+func (o *console) wchc(*conn) string {
 	var b strings.Builder
-	last := tiers.SessionID(0)
-	for i, w := range l.watches() {
-		if i == 0 || w.session != last {
-			fmt.Fprintf(&b, "0x%x\n", uint64(w.session))
-			last = w.session
-		}
-		fmt.Fprintf(&b, "\t%s\n", w.path)
+	for id, paths := range sortedByKey(o.dataWatches().bySession) {
+		fmt.Fprintf(&b, "0x%x\n\t%s\n", uint64(id), strings.Join(paths, "\n\t"))
 	}
 	return b.String() + "\n"
 }
 
 // wchp implements the four-letter word "wchp", which lists watching sessions by path.
-func (l lists) wchp() string {
-	ws := l.watches()
-	slices.SortStableFunc(ws, func(a, b dataWatch) int { return strings.Compare(a.path, b.path) })
+func (o *console) wchp(*conn) string {
 	var b strings.Builder
-	for i, w := range ws {
-		if i == 0 || w.path != ws[i-1].path {
-			fmt.Fprintf(&b, "%s\n", w.path)
+	for path, ids := range sortedByKey(o.dataWatches().byPath) {
+		fmt.Fprintf(&b, "%s\n", path)
+		for _, id := range ids {
+			fmt.Fprintf(&b, "\t0x%x\n", uint64(id))
 		}
-		fmt.Fprintf(&b, "\t0x%x\n", uint64(w.session))
 	}
 	return b.String() + "\n"
 }
 
-// pathsBySession implements the AdminServer command "watches", the equivalent of "wchc".
-func (l lists) pathsBySession() (fs Fields) {
-	fs = Fields{}
-	for _, w := range l.watches() {
-		id := strconv.FormatInt(int64(w.session), 10)
-		if n := len(fs); n == 0 || fs[n-1].Name != id {
-			fs.add(id, []string{})
-		}
-		last := &fs[len(fs)-1]
-		last.Value = append(last.Value.([]string), w.path)
+// watchSummary implements the AdminServer command "watch_summary", the equivalent of "wchs".
+func (o *console) watchSummary() Fields {
+	ws := o.dataWatches()
+	return Fields{
+		{"num_connections", len(ws.bySession)},
+		{"num_paths", len(ws.byPath)},
+		{"num_total_watches", ws.count},
 	}
-	return fs
 }
 
-func (l lists) sessionsByPath() Fields {
-	ws := l.watches()
-	slices.SortStableFunc(ws, func(a, b dataWatch) int { return strings.Compare(a.path, b.path) })
+// pathsBySession implements the AdminServer command "watches", the equivalent of "wchc".
+func (o *console) pathsBySession() Fields {
 	fs := Fields{}
-	for _, w := range ws {
-		if n := len(fs); n == 0 || fs[n-1].Name != w.path {
-			fs.add(w.path, []int64{})
-		}
-		last := &fs[len(fs)-1]
-		last.Value = append(last.Value.([]int64), int64(w.session))
+	for id, paths := range sortedByKey(o.dataWatches().bySession) {
+		fs.add(strconv.FormatInt(int64(id), 10), paths)
 	}
-	return fs
+	return Fields{{"session_id_to_watched_paths", fs}}
+}
+
+// sessionsByPath implements the AdminServer command "watches_by_path", the equivalent of "wchp".
+func (o *console) sessionsByPath() Fields {
+	fs := Fields{}
+	for path, ids := range sortedByKey(o.dataWatches().byPath) {
+		fs.add(path, ids)
+	}
+	return Fields{{"path_to_session_ids", fs}}
 }

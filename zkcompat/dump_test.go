@@ -4,10 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -203,7 +201,7 @@ func TestMonitoringWhileNotServing(t *testing.T) {
 		c.Ready = func() error { return errors.New("no") }
 		c.FourLetterWords = []string{"*"}
 	})
-	for _, name := range slices.Sorted(maps.Keys(zkcompat.Commands)) {
+	for _, name := range zkcompat.CommandNames() {
 		fs, err := ts.server.Command(name, func(string) string { return "1" })
 		b, jsonErr := json.Marshal(fs)
 		if failing := name == "leader" || name == "snapshot" ||

@@ -50,7 +50,7 @@ func (o *console) monitor() (fs Fields) {
 	fs.add("max_client_response_size", o.srv.totals.maxSize.Load())
 	fs.add("connection_drop_probability", decimal(0)) // Strata never drops connections at random
 	if o.srv.host.Agent && i.Watches == 0 {           // an agent has no tree to count watches
-		i.Watches = o.lists().countWatches()
+		i.Watches = o.countWatches()
 	}
 	fs.add("watch_count", i.Watches)
 	fs.add("connection_rejected", st.Refused)

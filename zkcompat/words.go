@@ -32,10 +32,10 @@ var words = map[string]func(*console, *conn) string{
 	"mntr": serving((*console).mntr),
 	"conf": serving((*console).conf),
 	"cons": serving((*console).cons),
-	"wchs": serving(func(o *console, _ *conn) string { return o.lists().wchs() }),
-	"wchc": serving(func(o *console, _ *conn) string { return o.lists().wchc() }),
-	"wchp": serving(func(o *console, _ *conn) string { return o.lists().wchp() }),
-	"dump": serving(func(o *console, _ *conn) string { return o.lists().dump() }),
+	"wchs": serving((*console).wchs),
+	"wchc": serving((*console).wchc),
+	"wchp": serving((*console).wchp),
+	"dump": serving((*console).dump),
 	"dirs": serving((*console).dirs),
 	// The four-letter word "hash" returns nothing, because Strata does not compute ZooKeeper's tree
 	// digest.
@@ -83,9 +83,6 @@ func (o *console) init(s *Server) {
 	o.srv = s
 	o.trace.Store(defaultTraceMask)
 }
-
-// lists returns the formatter for the server's sessions, connections and watches.
-func (o *console) lists() lists { return lists{o.srv} }
 
 // word returns the response to the four-letter word w. ok is false if w is not a known word, in
 // which case its bytes are the length prefix of a frame.
