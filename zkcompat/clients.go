@@ -57,11 +57,9 @@ func (a *clients) leave() int {
 // whether close had already been called.
 func (a *clients) close() (again bool) {
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	again, a.closed = a.closed, true
-	for c := range a.conns {
-		c.leave()
-	}
+	a.mu.Unlock()
+	a.leave()
 	return again
 }
 

@@ -150,7 +150,7 @@ func (c *conn) deleteAfterReplies(s *slot, op tiers.Op) error {
 // submitAfter blocks the reader in wait, and then submits a transaction. It drops the transaction
 // if wait fails or the connection closes.
 func (c *conn) submitAfter(s *slot, ops []tiers.Op, wait func() error) error {
-	run := func() error {
+	return c.mayBlock(func() error {
 		err := wait()
 		if err == nil {
 			err = c.closeReason()
@@ -162,9 +162,5 @@ func (c *conn) submitAfter(s *slot, ops []tiers.Op, wait func() error) error {
 			s.ticket.Done(time.Now(), 0)
 		}
 		return err
-	}
-	if c.stream == nil {
-		return c.event.postpone(run)
-	}
-	return run()
+	})
 }

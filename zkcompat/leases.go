@@ -127,10 +127,8 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) bool {
 			return confirmed
 		}
 		l.table.Touch(a.ID)
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pollDelay(waited, a.Timeout)) != nil {
 			return false
-		case <-time.After(pollDelay(waited, a.Timeout)):
 		}
 	}
 }

@@ -23,14 +23,14 @@ func (c *conn) attach(
 	id tiers.SessionID, password []byte, timeout time.Duration,
 ) (l tiers.Lease, err error) {
 	if table, ok := c.srv.cfg.Sessions.(tiers.SeenSessions); ok {
-		l, err = table.AttachSeen(ctx, seen, id, password, timeout, c.cut)
+		l, err = table.AttachSeen(ctx, seen, id, password, timeout, c.abort)
 	} else {
-		l, err = c.srv.cfg.Sessions.Attach(ctx, id, password, timeout, c.cut)
+		l, err = c.srv.cfg.Sessions.Attach(ctx, id, password, timeout, c.abort)
 	}
 	if table, ok := c.srv.cfg.Sessions.(tiers.ReadOnlySessions); ok &&
 		errors.Is(err, tiers.ErrUnavailable) &&
 		c.restricted() {
-		return table.AttachReadOnly(ctx, id, password, timeout, c.cut)
+		return table.AttachReadOnly(ctx, id, password, timeout, c.abort)
 	}
 	return l, err
 }

@@ -7,6 +7,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -164,7 +165,7 @@ func (r *childReplay) read(znode string, want tiers.Want) (tiers.View, error) {
 		if err == nil || errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
 			return view, err
 		}
-		r.sleep(replayRetryDelay)
+		_ = retry.Sleep(c.srv.ctx, replayRetryDelay) // awaitCapacity checks the context
 	}
 	return tiers.View{}, errGone
 }
@@ -173,21 +174,14 @@ func (r *childReplay) read(znode string, want tiers.Want) (tiers.View, error) {
 // the connection or the server is closed.
 func (r *childReplay) awaitCapacity() bool {
 	o := &r.conn.out
-	for r.conn.srv.ctx.Err() == nil {
+	for ctx := r.conn.srv.ctx; ctx.Err() == nil; {
 		o.mu.Lock()
 		closed, backlog := o.dead != nil || o.leaving, o.events.bytes
 		o.mu.Unlock()
 		if closed || backlog < replayBacklog {
 			return !closed
 		}
-		r.sleep(replayPollInterval)
+		_ = retry.Sleep(ctx, replayPollInterval)
 	}
 	return false
-}
-
-func (r *childReplay) sleep(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-r.conn.srv.ctx.Done():
-	}
 }

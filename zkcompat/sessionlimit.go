@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -77,10 +78,8 @@ func (s *Server) awaitSession(c *conn) (*gate.Ticket, error) {
 			t.Done(time.Now(), 0)
 			return nil, err
 		}
-		select {
-		case <-time.After(min(sessionLimitPollInterval, time.Until(late))):
-		case <-s.ctx.Done():
-		}
+		// A closing server sets closeReason.
+		_ = retry.Sleep(s.ctx, min(sessionLimitPollInterval, time.Until(late)))
 	}
 	return t, nil
 }

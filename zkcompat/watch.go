@@ -113,8 +113,8 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		c.complete(s, &tiers.Receipt{Zxid: s.floor}, err)
 		return nil
 	}
-	if c.stream == nil && c.out.hasPending() {
-		return c.event.postpone(run)
+	if c.out.hasPending() {
+		return c.mayBlock(run)
 	}
 	return run()
 }
@@ -208,13 +208,10 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 		}
 		return nil
 	}
-	if c.stream == nil {
-		if c.borrowed {
-			p.Own()
-		}
-		return c.event.postpone(arm) // an event loop must not block on the earlier batches
+	if c.stream == nil && c.borrowed { // the event loop reuses its buffer meanwhile
+		p.Own()
 	}
-	return arm()
+	return c.mayBlock(arm) // each batch can wait for the earlier ones
 }
 
 // rearmWatches restores one batch of watches. A watch whose znode cannot be read is deferred: it
@@ -224,20 +221,11 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	since := tiers.Zxid(q.Since)
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
 		for _, p := range paths {
-			all = append(
-				all,
-				rearm{
-					found: found,
-					lost:  lost,
-					query: tiers.Query{Path: rooted(p), Want: want, Watch: &tiers.WatchSpec{
-						Watcher:       c,
-						Scope:         scopeOf(want),
-						Rearm:         true,
-						Since:         since,
-						ExpectMissing: missing,
-					}},
-				},
-			)
+			watch := &tiers.WatchSpec{
+				Watcher: c, Scope: scopeOf(want), Rearm: true, Since: since, ExpectMissing: missing,
+			}
+			query := tiers.Query{Path: rooted(p), Want: want, Watch: watch}
+			all = append(all, rearm{query: query, found: found, lost: lost})
 		}
 	}
 	add(q.Data, tiers.WantStat, false, tiers.NodeDataChanged, tiers.NodeDeleted)
