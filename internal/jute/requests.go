@@ -164,21 +164,6 @@ type SetWatches struct {
 	Persistent, Recursive []string
 }
 
-// Decode reads the record of setWatches, or of setWatches2.
-func (r *SetWatches) Decode(d *Decoder, two bool) error {
-	r.Since = d.Long()
-	lists := []*[]string{&r.Data, &r.Exist, &r.Children, &r.Persistent, &r.Recursive}
-	if !two {
-		lists = lists[:3]
-	}
-	for _, l := range lists {
-		if *l = d.Strings(); *l == nil {
-			d.fail(ErrNull)
-		}
-	}
-	return d.err
-}
-
 // WatchParts decodes the watches of a setWatches request in batches, to limit memory use.
 type WatchParts struct {
 	Paths int // total number of paths in the request
