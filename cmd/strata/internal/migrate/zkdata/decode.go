@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -64,6 +65,9 @@ func (d *decoder) int32() int32     { return int32(binary.BigEndian.Uint32(d.fil
 func (d *decoder) int64() int64     { return int64(binary.BigEndian.Uint64(d.fill(d.buf[:]))) }
 func (d *decoder) zxid() tiers.Zxid { return tiers.Zxid(d.int64()) }
 func (d *decoder) string() string   { return string(d.buffer()) }
+
+// kind reads the type of a transaction, which is the opcode of its request.
+func (d *decoder) kind() jute.Opcode { return jute.Opcode(d.int32()) }
 
 func (d *decoder) buffer() []byte {
 	switch n := d.int32(); {

@@ -175,7 +175,7 @@ func (s *Server) CatchUp(d Dirs) error {
 	if d.Live {
 		return nil
 	}
-	return s.verify(d)
+	return s.Verify(d)
 }
 
 // logsFrom returns the logs that may contain zxid or later transactions. If first is not 0, the
@@ -236,8 +236,10 @@ func (s *Server) replayLog(f file, live bool, until tiers.Zxid) error {
 	}
 }
 
-// verify checks that the replay has produced a complete and consistent tree.
-func (s *Server) verify(d Dirs) error {
+// Verify checks that the replay has produced a complete and consistent tree. Load and CatchUp omit
+// it for a running server, where ErrIncomplete can be transient: the server may have started a
+// snapshot since the last CatchUp.
+func (s *Server) Verify(d Dirs) error {
 	snapshots, err := list(d.Snapshots, "snapshot.")
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,29 +68,29 @@ func (g *growth) addLog(f file, after tiers.Zxid) {
 	_ = eachTxn(in, func(txn []byte) error { // a live log can end with a partial record
 		if zxidOf(txn) > after {
 			d := &decoder{r: bytes.NewReader(txn[txnHeaderSize-4:])} // the type ends the header
-			g.addTxn(d.int32(), d)
+			g.addTxn(d.kind(), d)
 		}
 		return nil
 	})
 }
 
-func (g *growth) addTxn(kind int32, d *decoder) {
+func (g *growth) addTxn(kind jute.Opcode, d *decoder) {
 	switch kind {
-	case txnMulti:
-		d.list(func() { g.addOp(d.int32(), &decoder{r: bytes.NewReader(d.buffer())}) })
-	case txnCloseSession: // from 3.6, it lists the ephemeral znodes
+	case jute.OpMulti:
+		d.list(func() { g.addOp(d.kind(), &decoder{r: bytes.NewReader(d.buffer())}) })
+	case jute.OpCloseSession: // from 3.6, it lists the ephemeral znodes
 		d.list(func() { g.set(d.string(), 0) })
 	default:
 		g.addOp(kind, d)
 	}
 }
 
-func (g *growth) addOp(kind int32, d *decoder) {
+func (g *growth) addOp(kind jute.Opcode, d *decoder) {
 	switch kind {
-	case txnCreate, txnCreate2, txnCreateContainer, txnCreateTTL, txnSetData:
+	case jute.OpCreate, jute.OpCreate2, jute.OpCreateContainer, jute.OpCreateTTL, jute.OpSetData:
 		path := d.string()
 		g.set(path, uint64(znodeOverhead+len(path)+len(d.buffer())))
-	case txnDelete, txnDeleteContainer:
+	case jute.OpDelete, jute.OpDeleteContainer:
 		g.set(d.string(), 0)
 	}
 }

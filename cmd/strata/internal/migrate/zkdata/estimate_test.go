@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,8 +22,8 @@ func TestEstimateSizeCountsLogsAndUncompressedSnapshot(t *testing.T) {
 	logOf := func(paths ...string) []byte {
 		log := []byte(logMagic + strings.Repeat("\x00", 8))
 		for i, path := range paths {
-			body := appendInt32(appendBuffer(appendString(nil, path), make([]byte, size)), 1)
-			log = appendRecord(log, txnOf(tiers.Zxid(i+1), txnSetData, body))
+			body := jute.AppendInt(jute.AppendBuffer(jute.AppendString(nil, path), make([]byte, size)), 1)
+			log = appendRecord(log, txnOf(tiers.Zxid(i+1), jute.OpSetData, body))
 		}
 		return append(log, make([]byte, 5*size)...) // ZooKeeper preallocates its logs
 	}

@@ -8,27 +8,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func txnOf(zxid tiers.Zxid, kind int32, body []byte) []byte {
+func txnOf(zxid tiers.Zxid, kind jute.Opcode, body []byte) []byte {
 	b := appendInt64(appendInt64(make([]byte, 12), zxid), int64(0))
-	return append(appendInt32(b, kind), body...)
+	return append(jute.AppendInt(b, int32(kind)), body...)
 }
 
 func createTxn(zxid tiers.Zxid, path string, creates int32) []byte {
-	b := appendACL(appendBuffer(appendString(nil, path), nil), tiers.OpenACL)
-	return txnOf(zxid, txnCreate, appendInt32(append(b, 0), creates))
+	b := appendACL(jute.AppendBuffer(jute.AppendString(nil, path), nil), tiers.OpenACL)
+	return txnOf(zxid, jute.OpCreate, jute.AppendInt(append(b, 0), creates))
 }
 
 func TestLoadRejectsLogsMissingBetweenEpochs(t *testing.T) {
 	const e1, e2 = firstOfEnsemble, 2<<32 | 1
 	a := createTxn(e1, "/a", 1)
 	set := func(version int32) []byte {
-		return txnOf(e2, txnSetData, appendInt32(appendBuffer(appendString(nil, "/a"), nil), version))
+		return txnOf(e2, jute.OpSetData, jute.AppendInt(jute.AppendBuffer(jute.AppendString(nil, "/a"), nil), version))
 	}
-	remove := txnOf(e2, txnDelete, appendString(nil, "/b"))
-	digest := appendInt64(appendInt32(createTxn(e2, "/a", 1), digestVersion), int64(1))
+	remove := txnOf(e2, jute.OpDelete, jute.AppendString(nil, "/b"))
+	digest := appendInt64(jute.AppendInt(createTxn(e2, "/a", 1), digestVersion), int64(1))
 	for _, c := range []struct {
 		name     string
 		snapshot bool // whether there is an empty snapshot.0

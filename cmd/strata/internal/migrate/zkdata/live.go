@@ -2,10 +2,6 @@ package zkdata
 
 import "github.com/strata-coord/strata/tiers"
 
-// Verify applies the checks that Load and CatchUp omit for a running server. ErrIncomplete can be
-// transient, because the server may have started a snapshot since the last CatchUp.
-func (s *Server) Verify(d Dirs) error { return s.verify(d) }
-
 // Unused reports whether a stopped server that was given only a snapshot with the given zxid has
 // neither logged a transaction nor joined a leader since.
 func (d Dirs) Unused(zxid tiers.Zxid) bool {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"hash/adler32"
 	"io"
+
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // A log has a header and records, and is padded with zeros. A record consists of the transaction's
@@ -119,5 +121,5 @@ func hasRecord(b []byte, sum uint64) bool {
 // appendRecord appends the log record for txn to b.
 func appendRecord(b, txn []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(adler32.Checksum(txn)))
-	return append(appendBuffer(b, txn), endOfRecord)
+	return append(jute.AppendBuffer(b, txn), endOfRecord)
 }

@@ -6,26 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
-)
-
-// Transaction types.
-const (
-	txnCloseSession    = -11
-	txnCreateSession   = -10
-	txnError           = -1
-	txnCreate          = 1
-	txnDelete          = 2
-	txnSetData         = 5
-	txnSetACL          = 7
-	txnCheck           = 13
-	txnMulti           = 14
-	txnCreate2         = 15
-	txnReconfig        = 16
-	txnCreateContainer = 19
-	txnDeleteContainer = 20
-	txnCreateTTL       = 21
 )
 
 const (
@@ -60,10 +43,10 @@ func (t *Tree) apply(txn []byte) error {
 	r := replay{Tree: t, session: tiers.SessionID(d.int64())}
 	d.int32() // the client's request number
 	r.zxid, r.time = d.zxid(), d.int64()
-	switch kind := d.int32(); kind {
-	case txnCreateSession:
+	switch kind := d.kind(); kind {
+	case jute.OpCreateSession:
 		t.Sessions[r.session] = time.Duration(d.int32()) * time.Millisecond
-	case txnCloseSession:
+	case jute.OpCloseSession:
 		if body.Len() > 0 { // from 3.6, the transaction lists the ephemeral znodes
 			r.closeSession(d, txn[txnHeaderSize:])
 		}
@@ -71,7 +54,7 @@ func (t *Tree) apply(txn []byte) error {
 			r.delete(path)
 		}
 		delete(t.Sessions, r.session)
-	case txnMulti:
+	case jute.OpMulti:
 		r.multi(d)
 	default:
 		r.op(kind, d)
@@ -106,12 +89,12 @@ func (r *replay) closeSession(d *decoder, body []byte) {
 // multi applies all parts of a multi, or none if one of them is an error.
 func (r *replay) multi(d *decoder) {
 	type part struct {
-		kind int32
+		kind jute.Opcode
 		body []byte
 	}
 	var parts []part
-	d.list(func() { parts = append(parts, part{d.int32(), d.buffer()}) })
-	if slices.ContainsFunc(parts, func(p part) bool { return p.kind == txnError }) {
+	d.list(func() { parts = append(parts, part{d.kind(), d.buffer()}) })
+	if slices.ContainsFunc(parts, func(p part) bool { return p.kind == jute.OpError }) {
 		return
 	}
 	for _, p := range parts {
@@ -131,48 +114,48 @@ func path(d *decoder) string {
 	return p
 }
 
-func (r *replay) op(kind int32, d *decoder) {
+func (r *replay) op(kind jute.Opcode, d *decoder) {
 	switch kind {
-	case txnCreate, txnCreate2, txnCreateContainer, txnCreateTTL:
+	case jute.OpCreate, jute.OpCreate2, jute.OpCreateContainer, jute.OpCreateTTL:
 		r.create(kind, d)
-	case txnDelete, txnDeleteContainer:
+	case jute.OpDelete, jute.OpDeleteContainer:
 		p := path(d)
 		r.expect(r.nodes[p] != nil, p, "does not exist")
 		r.delete(p)
-	case txnSetData, txnReconfig:
+	case jute.OpSetData, jute.OpReconfig:
 		p, data, version := path(d), d.buffer(), d.int32()
 		old := r.nodes[p]
 		r.expect(old != nil && isAtMostNext(old.version, version), p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.data, n.version, n.mzxid, n.mtime = data, version, r.zxid, r.time })
-	case txnSetACL:
+	case jute.OpSetACL:
 		p, acl, version := path(d), d.acl(), d.int32()
 		old := r.nodes[p]
 		r.expect(old != nil && isAtMostNext(old.aversion, version), p, "is missing or lacks earlier updates")
 		r.update(p, func(n *node) { n.acl, n.aversion = acl, version })
-	case txnCheck:
+	case jute.OpCheck:
 		d.string()
 		d.int32()
-	case txnError:
+	case jute.OpError:
 		d.int32()
 	default:
 		d.fail(corruptf("unknown type %d", kind))
 	}
 }
 
-func (r *replay) create(kind int32, d *decoder) {
+func (r *replay) create(kind jute.Opcode, d *decoder) {
 	p := path(d)
 	n := &node{
 		data: d.buffer(), acl: d.acl(),
 		czxid: r.zxid, mzxid: r.zxid, pzxid: r.zxid, ctime: r.time, mtime: r.time,
 	}
-	if (kind == txnCreate || kind == txnCreate2) && d.bool() {
+	if (kind == jute.OpCreate || kind == jute.OpCreate2) && d.bool() {
 		n.owner = r.session
 	}
 	creates := d.int32()
 	switch kind {
-	case txnCreateContainer:
+	case jute.OpCreateContainer:
 		n.owner = containerOwner
-	case txnCreateTTL:
+	case jute.OpCreateTTL:
 		n.owner = ttlOwner | tiers.SessionID(d.int64()&ttlMask)
 	}
 	if d.err != nil || p == "/" {

@@ -2,7 +2,6 @@ package zkdata
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/adler32"
@@ -11,31 +10,19 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func appendInt32(b []byte, n int32) []byte { return binary.BigEndian.AppendUint32(b, uint32(n)) }
-
-func appendInt64[T ~int64](b []byte, n T) []byte {
-	return binary.BigEndian.AppendUint64(b, uint64(n))
-}
-
-func appendString(b []byte, s string) []byte { return append(appendInt32(b, int32(len(s))), s...) }
-
-func appendBuffer(b, data []byte) []byte {
-	if data == nil {
-		return appendInt32(b, -1)
-	}
-	return append(appendInt32(b, int32(len(data))), data...)
-}
+func appendInt64[T ~int64](b []byte, n T) []byte { return jute.AppendLong(b, int64(n)) }
 
 func appendACL(b []byte, acl []tiers.ACL) []byte {
-	b = appendInt32(b, int32(len(acl)))
+	b = jute.AppendInt(b, int32(len(acl)))
 	for _, e := range acl {
-		b = appendString(appendString(appendInt32(b, int32(e.Perms)), e.Who.Scheme), e.Who.ID)
+		b = jute.AppendString(jute.AppendString(jute.AppendInt(b, int32(e.Perms)), e.Who.Scheme), e.Who.ID)
 	}
 	return b
 }
@@ -63,9 +50,9 @@ func Losses(x *migration.Export, maxData int) (losses []string) {
 func WriteSnapshot(w io.Writer, x *migration.Export) error {
 	sum := adler32.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), smallField)
-	b := appendInt32(appendInt64([]byte(snapshotMagic), int64(-1)), int32(len(x.Sessions)))
+	b := jute.AppendInt(appendInt64([]byte(snapshotMagic), int64(-1)), int32(len(x.Sessions)))
 	for _, id := range slices.Sorted(maps.Keys(x.Sessions)) {
-		b = appendInt32(appendInt64(b, id), int32(x.Sessions[id].Milliseconds()))
+		b = jute.AppendInt(appendInt64(b, id), int32(x.Sessions[id].Milliseconds()))
 	}
 
 	// The table of ACLs precedes the znodes in the file, so it needs a pass of its own.
@@ -78,7 +65,7 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 			table = append(appendInt64(table, key), acl...)
 		}
 	}
-	b = append(appendInt32(b, int32(len(keys))), table...)
+	b = append(jute.AppendInt(b, int32(len(keys))), table...)
 
 	for path, z := range x.Znodes {
 		owner := z.Owner
@@ -93,9 +80,9 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 			owner = ttlOwner | tiers.SessionID(z.TTL.Milliseconds())
 		}
 		acl = appendACL(acl[:0], z.ACL)
-		b = appendInt64(appendBuffer(appendString(b, path), z.Data), keys[string(acl)])
+		b = appendInt64(jute.AppendBuffer(jute.AppendString(b, path), z.Data), keys[string(acl)])
 		b = appendInt64(appendInt64(appendInt64(appendInt64(b, z.Czxid), z.Mzxid), z.Ctime), z.Mtime)
-		b = appendInt32(appendInt32(appendInt32(b, z.Version), z.Creates), z.Aversion)
+		b = jute.AppendInt(jute.AppendInt(jute.AppendInt(b, z.Version), z.Creates), z.Aversion)
 		if _, err := out.Write(appendInt64(appendInt64(b, owner), z.Pzxid)); err != nil {
 			return err
 		}
