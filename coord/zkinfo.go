@@ -38,8 +38,8 @@ func (n *Node) zooKeeperInfo() (i zkhost.Info) {
 	return i
 }
 
-// zooKeeperMode returns ZooKeeper's name for the member's role. A member that only waits for its vote, as
-// after joining, already counts as a follower.
+// zooKeeperMode returns ZooKeeper's name for the member's role. A member that only waits for its
+// vote, as after joining, already counts as a follower.
 func zooKeeperMode(n Status) string {
 	nonVoter := slices.ContainsFunc(n.Members, func(m Member) bool {
 		return m.Name == n.Member && m.Role == string(Replica)
