@@ -168,6 +168,24 @@ func TestDeadMembersAreForgotten(t *testing.T) {
 	})
 }
 
+func TestMemberNeverSeenAliveIsKeptForTombstoneAgeAfterStart(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const age = 10 * time.Minute
+		m := newCluster(t, 1, func(c *Config) { c.TombstoneAge = age }).members[0]
+		g := m.tier.gossip
+		g.mu.Lock()
+		g.known["saved"] = Member{Name: "saved", State: Dead}
+		g.mu.Unlock()
+
+		if m.tier.forget(m.tier.started.Add(age)); m.memberInfo("saved").Name == "" {
+			t.Error("the member was forgotten within TombstoneAge of the start")
+		}
+		if m.tier.forget(m.tier.started.Add(age + time.Second)); m.memberInfo("saved").Name != "" {
+			t.Error("the member is still known after TombstoneAge")
+		}
+	})
+}
+
 // A returning member receives all records in messages of bounded size. Records that overflow the
 // outbox are delivered too.
 func TestLargeBacklogIsReplicated(t *testing.T) {
