@@ -191,6 +191,11 @@ func fromMember[T any](n *Node, tell func(*member) T) (none T) {
 // Name returns the node's name.
 func (n *Node) Name() string { return n.name }
 
+var (
+	_ apptier.Listener          = (*Node)(nil)
+	_ apptier.DiscoveryReporter = (*Node)(nil)
+)
+
 // Addr returns the address on which the node listens for other members. It returns nil on an agent.
 func (n *Node) Addr() net.Addr { return n.backend.addr() }
 

@@ -26,7 +26,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	services "github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
@@ -208,7 +208,12 @@ func dnsSurface(server string) surface {
 // httpSurface makes the two requests from which the console renders a service.
 func httpSurface(m *member) surface {
 	return func() ([]string, error) {
-		var list struct{ Counts []discoveryhttp.Count }
+		var list struct {
+			Counts []struct {
+				Service, Rule, Error string
+				Instances, Ready     int
+			}
+		}
 		body, err := m.Get("/v1/services?counts=true")
 		if err == nil {
 			err = json.Unmarshal([]byte(body), &list)
@@ -240,7 +245,7 @@ func cliSurface(m *member) surface {
 }
 
 func readyAddrs(body string) (addrs []string, err error) {
-	var s discoveryhttp.Service
+	var s servicejson.Service
 	err = json.Unmarshal([]byte(body), &s)
 	for _, i := range s.Instances {
 		if i.Ready {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
@@ -153,9 +154,9 @@ func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string
 // result is invalid if node provides neither.
 func clusterFacingAddr(node Node) netip.Addr {
 	switch n := steps.NodeOf(node).(type) {
-	case interface{ From() netip.Addr }:
+	case apptier.Dialer:
 		return n.From()
-	case interface{ Addr() net.Addr }:
+	case apptier.Listener:
 		if bound, ok := n.Addr().(*net.TCPAddr); ok {
 			return bound.AddrPort().Addr().Unmap()
 		}

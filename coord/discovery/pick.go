@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/coord/discovery/internal/selection"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/selection"
 )
 
 // ErrNoInstance is returned by Pick if the service has no ready instance.

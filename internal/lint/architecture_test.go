@@ -96,7 +96,8 @@ var walls = []struct{ packages, except, importers []string }{
 	{
 		packages:  []string{"internal/recipe"},
 		importers: []string{"internal/recipe", "coord"},
-		except:    []string{"internal/recipe/large", "internal/recipe/confighttp", "internal/recipe/throttle"},
+		except: []string{"internal/recipe/large", "internal/recipe/confighttp", "internal/recipe/throttle",
+			"internal/recipe/servicejson"},
 	},
 	{
 		packages:  []string{"internal/traffic/batch"},

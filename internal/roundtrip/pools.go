@@ -77,6 +77,11 @@ type Nestable struct{}
 
 func (Nestable) nestable() {}
 
+// nestedTransport is a transport that embeds Nestable.
+type nestedTransport interface{ nestable() }
+
+var _ nestedTransport = Nestable{}
+
 var errCannotVerify = errors.New("cannot verify the service's name in the instance's certificate")
 
 func cannotVerify(name, cause string) error {
@@ -90,7 +95,7 @@ func send(base http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if base == nil {
 		base = d.pools.defaultTransport(r.URL.Scheme)
 	}
-	_, nested := base.(interface{ nestable() })
+	_, nested := base.(nestedTransport)
 	if nested || d.serverName == "" || r.URL.Scheme != "https" || !isIP(r.URL.Hostname()) {
 		return base.RoundTrip(r)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 // send writes a body of any size, and gives up on a client that stops reading.
@@ -56,11 +57,11 @@ func encodeTo(b *bytes.Buffer) func(any) {
 func sendJSON(w http.ResponseWriter, v any) { send(w, "application/json", encode(v)) }
 
 // encodeService encodes a complete service as JSON, with one instance per line for readability.
-func encodeService(s *Service) []byte {
+func encodeService(s *servicejson.Service) []byte {
 	var b bytes.Buffer
 	add := encodeTo(&b)
 	head := *s
-	head.Instances = []Instance{}
+	head.Instances = []servicejson.Instance{}
 	add(&head)
 	b.Truncate(b.Len() - len("]}\n"))
 	for n := range s.Instances {

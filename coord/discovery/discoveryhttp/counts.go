@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -18,30 +19,29 @@ import (
 // watcher.
 const maxCounts = 500
 
-// Count summarizes the health of a service.
-type Count struct {
+// serviceCount summarizes the health of a service.
+type serviceCount struct {
 	Service   string `json:"service"`
 	Instances int    `json:"instances"`
 	Ready     int    `json:"ready"` // healthy instances; excludes those of last resort
-	Rule      string `json:"rule"`  // see Service.Rule
-	Index     uint64 `json:"index"` // see Service.Index
+	Rule      string `json:"rule"`  // see servicejson.Service.Rule
+	Index     uint64 `json:"index"` // see servicejson.Service.Index
 	Error     string `json:"error,omitempty"`
 }
 
 // listServices serves GET /v1/services. below=PATH selects a subtree, like=TEXT filters the names by
 // a substring, and counts=true adds a health summary of each service.
-func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	names, err := h.names(ctx, r.URL.Query().Get("below"))
 	if err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	answer := struct {
-		Services []string `json:"services"`
-		Counts   []Count  `json:"counts,omitempty"`
-		Hidden   int      `json:"hidden,omitempty"` // unreadable services
+		Services []string       `json:"services"`
+		Counts   []serviceCount `json:"counts,omitempty"`
+		Hidden   int            `json:"hidden,omitempty"` // unreadable services
 	}{Services: []string{}}
 	like := strings.ToLower(r.URL.Query().Get("like"))
 	for _, name := range names {
@@ -54,6 +54,7 @@ func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
 		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), maxCounts)])
 	}
 	sendJSON(w, answer)
+	return nil
 }
 
 // countUnreadable counts the services whose ACLs hide their instances. Their names are still
@@ -71,8 +72,8 @@ func (h *Handler) countUnreadable(ctx context.Context, names []string) int {
 	return int(denied.Load())
 }
 
-func (h *Handler) count(ctx context.Context, names []string) []Count {
-	all := make([]Count, len(names))
+func (h *Handler) count(ctx context.Context, names []string) []serviceCount {
+	all := make([]serviceCount, len(names))
 	var work sync.WaitGroup
 	defer work.Wait()
 	for i, name := range names {
@@ -90,10 +91,11 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 	return all
 }
 
-func (c *Count) read(s *discovery.Set) {
-	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], view{}.index(s)
+func (c *serviceCount) read(s *discovery.Set) {
+	c.Instances, c.Rule = s.Len(), servicejson.RuleNames[s.Rule()]
+	c.Index = servicejson.View{}.Index(s)
 	for i := range s.Ready() {
-		if i.State.TakesCalls() && callable(i) {
+		if i.State.TakesCalls() && servicejson.Callable(i) {
 			c.Ready++
 		}
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -153,7 +154,7 @@ func (f *frontend) wantResponse(code int, substring, method, path, body string) 
 }
 
 // get reads a service.
-func (f *frontend) get(path string) (s discoveryhttp.Service) {
+func (f *frontend) get(path string) (s servicejson.Service) {
 	f.t.Helper()
 	text := f.wantResponse(http.StatusOK, "", http.MethodGet, path, "")
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
@@ -164,7 +165,7 @@ func (f *frontend) get(path string) (s discoveryhttp.Service) {
 
 // formatService lists the instances as ID, or as ID=STATE unless they are passing, and removed ones
 // as -ID.
-func formatService(s *discoveryhttp.Service) string {
+func formatService(s *servicejson.Service) string {
 	var all []string
 	for _, i := range append(s.Instances, s.Changed...) {
 		if i.State != discovery.Passing {

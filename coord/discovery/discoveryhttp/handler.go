@@ -1,6 +1,7 @@
 package discoveryhttp
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -13,6 +14,8 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/recipe/servicedir"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -80,12 +83,8 @@ var description []byte
 // New returns a Handler, which the caller must close. It returns strata.ErrBadArguments if cfg is
 // invalid.
 func New(cfg Config) (*Handler, error) {
-	if cfg.Dir == "" {
-		cfg.Dir = "/services"
-	}
-	if cfg.MaxWaiting == 0 {
-		cfg.MaxWaiting = longpoll.DefaultLimit
-	}
+	cfg.Dir = cmp.Or(cfg.Dir, servicedir.Root)
+	cfg.MaxWaiting = cmp.Or(cfg.MaxWaiting, longpoll.DefaultLimit)
 	switch {
 	case cfg.Node == nil:
 		return nil, fmt.Errorf("discoveryhttp: Config.Node is missing: %w", tiers.ErrBadArguments)
@@ -107,27 +106,27 @@ func New(cfg Config) (*Handler, error) {
 		newOwn: func() *discovery.Directory { return discovery.NewDirectory(cfg.Node, cfg.Dir, 1, cfg.Options...) },
 	}
 	h.running, h.stop = context.WithCancel(context.Background())
-	for pattern, answer := range h.routes() {
-		h.mux.HandleFunc(pattern, httpinput.Guard(answer))
+	for pattern, serve := range h.routes() {
+		h.mux.HandleFunc(pattern, httpinput.Guard(serve.ServeHTTP))
 	}
 	h.mux.HandleFunc("/", h.unknown)
 	return h, nil
 }
 
 // routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
-func (h *Handler) routes() map[string]http.HandlerFunc {
-	return map[string]http.HandlerFunc{
+func (h *Handler) routes() map[string]endpoint {
+	return map[string]endpoint{
 		"GET /v1/services":                   h.listServices,
-		"GET /v1/services/{service}":         h.service,
-		"GET /v1/services/{service}/{id}":    h.instance,
+		"GET /v1/services/{service}":         keyed(h.service),
+		"GET /v1/services/{service}/{id}":    keyed(h.instance),
 		"PUT /v1/services/{service}/{id}":    h.put,
-		"DELETE /v1/services/{service}/{id}": h.delete,
+		"DELETE /v1/services/{service}/{id}": keyed(h.delete),
 
-		"PUT /v1/services/{service}/{id}/drain":    h.mark,
-		"DELETE /v1/services/{service}/{id}/drain": h.mark,
-		"GET /v1/services/{service}/-/settings":    h.getSettings,
-		"PUT /v1/services/{service}/-/policy":      h.setPolicy,
-		"DELETE /v1/services/{service}":            h.removeService,
+		"PUT /v1/services/{service}/{id}/drain":    keyed(h.mark),
+		"DELETE /v1/services/{service}/{id}/drain": keyed(h.mark),
+		"GET /v1/services/{service}/-/settings":    keyed(h.getSettings),
+		"PUT /v1/services/{service}/-/policy":      keyed(h.setPolicy),
+		"DELETE /v1/services/{service}":            keyed(h.removeService),
 
 		"GET /v1/http_sd":      h.targets,
 		"GET /v1/openapi.yaml": h.describe,
@@ -166,8 +165,9 @@ func (h *Handler) Close() {
 	h.directory.Close()
 }
 
-func (h *Handler) describe(w http.ResponseWriter, _ *http.Request) {
+func (h *Handler) describe(w http.ResponseWriter, _ *http.Request) error {
 	send(w, "application/yaml", description)
+	return nil
 }
 
 // maxName is the maximum length of a service name or instance ID, in bytes.
@@ -176,71 +176,71 @@ const maxName = 255
 // instanceKey identifies an instance, or an entire service if id is empty.
 type instanceKey struct{ service, id string }
 
-// parseKey extracts the service and instance ID from the URL. If they are invalid, it sends an
-// error response and returns false.
-func parseKey(w http.ResponseWriter, r *http.Request) (p instanceKey, ok bool) {
-	p = instanceKey{r.PathValue("service"), r.PathValue("id")}
-	path := "/" + p.service
-	if p.id != "" {
-		path += "/" + p.id
+// parseKey extracts the service and instance ID from the URL.
+func parseKey(r *http.Request) (instanceKey, error) {
+	at := instanceKey{r.PathValue("service"), r.PathValue("id")}
+	path := "/" + at.service
+	if at.id != "" {
+		path += "/" + at.id
 	}
 	switch {
-	case len(p.service) > maxName || len(p.id) > maxName:
-		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("the service name or instance ID is longer than %d bytes", maxName))
-	case strings.Contains(p.id, "/"):
-		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("invalid instance ID %q: it must not contain a slash", p.id))
+	case len(at.service) > maxName || len(at.id) > maxName:
+		return at, httpjson.BadRequest("the service name or instance ID is longer than %d bytes", maxName)
+	case strings.Contains(at.id, "/"):
+		return at, httpjson.BadRequest("invalid instance ID %q: it must not contain a slash", at.id)
 	case !tiers.ValidPath(path):
-		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("invalid name %q: names must not contain control characters or be . or ..", path))
-	default:
-		return p, true
+		return at, httpjson.BadRequest("invalid name %q: names must not contain control characters or be . or ..", path)
 	}
-	return p, false
+	return at, nil
 }
 
-// useWatcher returns the watcher of a service and a function that releases it. On failure, it sends
-// an error response and returns nil.
+// keyed returns an endpoint for the service or the instance that the URL names.
+func keyed(serve func(http.ResponseWriter, *http.Request, instanceKey) error) endpoint {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		at, err := parseKey(r)
+		if err != nil {
+			return err
+		}
+		return serve(w, r, at)
+	}
+}
+
+// useWatcher is directory.Use with the timeout of a request.
 func useWatcher(
-	w http.ResponseWriter, r *http.Request, directory *discovery.Directory, name string,
-) (*discovery.Watcher, func()) {
+	r *http.Request, directory *discovery.Directory, name string,
+) (_ *discovery.Watcher, release func(), _ error) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	watcher, release, err := directory.Use(ctx, name)
-	if err != nil {
-		fail(w, err)
-		return nil, nil
-	}
-	return watcher, release
+	return directory.Use(ctx, name)
 }
 
 // instance serves GET /v1/services/{service}/{id}.
-func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
-	}
-	watcher, release := useWatcher(w, r, h.directory, at.service)
-	if watcher == nil {
-		return
+func (h *Handler) instance(w http.ResponseWriter, r *http.Request, at instanceKey) error {
+	watcher, release, err := useWatcher(r, h.directory, at.service)
+	if err != nil {
+		return err
 	}
 	defer release()
 	i := watcher.Set().Get(at.id)
 	if i == nil {
-		httpjson.Text(w, http.StatusNotFound,
-			fmt.Sprintf("service %s has no instance %s", at.service, at.id))
-		return
+		return httpjson.Errorf(http.StatusNotFound, "service %s has no instance %s", at.service, at.id)
 	}
-	sendJSON(w, instanceOf(i))
+	sendJSON(w, servicejson.InstanceOf(i))
+	return nil
 }
 
-// fail sends err as the response.
-func fail(w http.ResponseWriter, err error) {
+// endpoint serves a request. If it returns an error, it has sent nothing.
+type endpoint func(http.ResponseWriter, *http.Request) error
+
+// ServeHTTP implements http.Handler.
+func (serve endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	err := serve(w, r)
 	if errors.Is(err, tiers.ErrClosed) {
 		err = longpoll.ErrStopping
 	}
-	httpjson.Error(w, err, lostRaces...)
+	if err != nil {
+		httpjson.Error(w, err, lostRaces...)
+	}
 }
 
 // statusOf returns the HTTP status for err. It is 503 if a retry may succeed.
@@ -253,6 +253,3 @@ var lostRaces = []httpjson.Mapping{
 	{Err: tiers.ErrNoNode, Status: http.StatusServiceUnavailable},
 	{Err: tiers.ErrBadVersion, Status: http.StatusServiceUnavailable},
 }
-
-// refuse returns an error that is sent with the given status.
-func refuse(status int, text string) error { return httpjson.WithStatus(status, errors.New(text)) }

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/recipe/servicedir"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -19,11 +20,7 @@ import (
 const durableHeader = "Strata-Durable"
 
 // mark drains an instance on PUT and lifts the drain on DELETE. See [discovery.Mark].
-func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
-	}
+func (h *Handler) mark(w http.ResponseWriter, r *http.Request, at instanceKey) error {
 	state, done := discovery.Draining, "is draining: callers send it no new requests"
 	if r.Method == http.MethodDelete {
 		state, done = discovery.Passing,
@@ -39,10 +36,9 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	result, err := discovery.MarkWith(ctx, node, h.dir+"/"+at.service, at.id, state, opts)
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
-		httpjson.Text(w, http.StatusNotFound,
-			fmt.Sprintf("%s has no instance %s", at.service, at.id))
+		return httpjson.Errorf(http.StatusNotFound, "%s has no instance %s", at.service, at.id)
 	case err != nil:
-		fail(w, err)
+		return err
 	case result.NotDurable != nil:
 		w.Header().Set(durableHeader, "false")
 		httpjson.Text(w, http.StatusOK,
@@ -52,11 +48,12 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(durableHeader, "true")
 		httpjson.Text(w, http.StatusOK, at.id+" "+done)
 	}
+	return nil
 }
 
 // watchingNode is an operator's node together with the handler's watcher of one service.
 type watchingNode struct {
-	operatorNode
+	apptier.View
 	handler *Handler
 	service string
 }
@@ -80,19 +77,10 @@ func (h *Handler) lists(ctx context.Context, at instanceKey) bool {
 }
 
 // asOperator returns the node with the identities of the operator who sent r.
-func (h *Handler) asOperator(r *http.Request) operatorNode {
-	if h.operator == nil {
-		return operatorNode{h.node, h.node.Tier()}
+func (h *Handler) asOperator(r *http.Request) apptier.View {
+	node := apptier.View{Node: steps.NodeOf(h.node), Tree: h.node.Tier()}
+	if h.operator != nil {
+		node.Tree = tiers.As(node.Tree, h.operator(r)...)
 	}
-	return operatorNode{h.node, tiers.As(h.node.Tier(), h.operator(r)...)}
+	return node
 }
-
-type operatorNode struct {
-	node Node
-	tier tiers.Tier
-}
-
-func (n operatorNode) Tier() tiers.Tier { return n.tier }
-
-// Alone reports whether the node is known to have no quorum.
-func (n operatorNode) Alone() bool { return tiers.Alone(steps.NodeOf(n.node)) }

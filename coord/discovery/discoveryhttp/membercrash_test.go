@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
@@ -42,7 +43,7 @@ func (h httpClient) request(method, path string) (int, string) {
 // get returns the space-separated instance IDs and the service's index.
 func (h httpClient) get(query string) (ids string, index uint64) {
 	code, text := h.request("GET", query)
-	var s discoveryhttp.Service
+	var s servicejson.Service
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		h.t.Errorf("decode response %d %s: %v", code, text, err)
 	}

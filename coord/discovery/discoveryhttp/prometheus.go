@@ -1,9 +1,9 @@
 package discoveryhttp
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"net/http"
 	"regexp"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,36 +31,31 @@ const servicesAtOnce = 32
 // that are not ready. The meta parameters select instances, as in a lookup. With port=NAME, it
 // lists only the instances that have that named port, and uses it in their addresses. Unreadable
 // services are skipped and counted in a header, because Prometheus defines the body.
-func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) targets(w http.ResponseWriter, r *http.Request) error {
 	selected, err := parseView(r, "")
 	if err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
 	if len(names) > 0 && q.Get("below") != "" {
-		fail(w, httpjson.BadRequest("service and below both select services: omit one of them"))
-		return
+		return httpjson.BadRequest("service and below both select services: omit one of them")
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 
 	if len(names) == 0 {
 		if names, err = h.names(ctx, q.Get("below")); err != nil {
-			fail(w, err)
-			return
+			return err
 		}
 	}
 	if len(names) > maxServices {
-		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("too many services (%d, the maximum per request is %d): select some, as in ?service=api&service=web", len(names),
-				maxServices))
-		return
+		return httpjson.BadRequest("too many services (%d, the maximum per request is %d): select some, as in ?service=api&service=web",
+			len(names), maxServices)
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 
-	selection := selected.selection.String()
+	selection := selected.Selection.String()
 	found, errs := make([][]byte, len(names)), make([]error, len(names))
 	slots := make(chan struct{}, servicesAtOnce)
 	var work sync.WaitGroup
@@ -73,7 +69,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 				set := watcher.Set()
 				key := bodyKey{service: name, selection: selection, targets: true, port: port}
 				found[n] = h.bodies.get(key, set, func() []byte {
-					return encodeTargets(targetsOf(name, port, selected.instances(set)))
+					return encodeTargets(targetsOf(name, port, selected.Instances(set)))
 				})
 				release()
 			}
@@ -86,23 +82,14 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		if errors.Is(err, tiers.ErrNoAuth) {
 			hidden++
 		} else if err != nil { // after an error, Prometheus keeps its previous targets
-			fail(w, err)
-			return
+			return err
 		}
 	}
 	w.Header().Set("Strata-Hidden", strconv.Itoa(hidden))
 
-	parts := [][]byte{[]byte("[")}
-	for _, elements := range found {
-		if len(elements) == 0 {
-			continue
-		}
-		if len(parts) > 1 {
-			parts = append(parts, []byte(","))
-		}
-		parts = append(parts, elements)
-	}
-	send(w, "application/json", slices.Concat(append(parts, []byte("]\n"))...))
+	found = slices.DeleteFunc(found, func(elements []byte) bool { return len(elements) == 0 })
+	send(w, "application/json", slices.Concat([]byte("["), bytes.Join(found, []byte(",")), []byte("]\n")))
+	return nil
 }
 
 // encodeTargets encodes targets as the elements of a JSON array, without its brackets.
@@ -130,7 +117,7 @@ func targetsOf(service, port string, instances iter.Seq[*discovery.Instance]) (a
 					strings.ToValidUTF8(value, "?")
 			}
 		}
-		for name, value := range metadataOf(i) {
+		for name, value := range servicejson.MetadataOf(i) {
 			label("metadata_"+name, value)
 		}
 		for name, n := range i.Ports {

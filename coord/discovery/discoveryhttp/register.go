@@ -121,8 +121,8 @@ func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration,
 		x := g.all[at]
 		if x == nil && len(g.all) >= maxRegistrations {
 			g.mu.Unlock()
-			return nil, refuse(http.StatusServiceUnavailable,
-				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use another member, or run an agent on each host", maxRegistrations))
+			return nil, httpjson.Errorf(http.StatusServiceUnavailable,
+				"this server has reached its limit of %d HTTP registrations: use another member, or run an agent on each host", maxRegistrations)
 		}
 		if x == nil { // lock it even if ctx is done, because only release removes it again
 			x = &registration{turn: make(chan struct{}, 1)}
@@ -160,36 +160,30 @@ func (g *registrar) release(at instanceKey, x *registration) {
 }
 
 // put serves PUT /v1/services/{service}/{id}, which registers, updates or renews an instance.
-func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) put(w http.ResponseWriter, r *http.Request) error {
 	q, err := readRequest(w, r)
 	if err != nil {
-		fail(w, err)
-		return
+		return err
 	}
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
+	at, err := parseKey(r)
+	if err != nil {
+		return err
 	}
 	if err := q.complete(at.id); err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	code, err := h.registrar.put(r.Context(), at, q)
-	if err == nil && code != http.StatusNoContent {
-		h.awaitVisible(r.Context(), at, q.isReflectedIn)
-	}
 	switch {
 	case err != nil:
-		fail(w, err)
+		return err
 	case code == http.StatusNoContent:
 		w.WriteHeader(code)
 	default:
-		httpjson.Text(w, code,
-			fmt.Sprintf(
-				"%s is registered for %v: repeat the PUT request to renew it before it expires",
-				at.id,
-				q.ttl))
+		h.awaitVisible(r.Context(), at, q.isReflectedIn)
+		httpjson.Text(w, code, fmt.Sprintf(
+			"%s is registered for %v: repeat the PUT request to renew it before it expires", at.id, q.ttl))
 	}
+	return nil
 }
 
 func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code int, err error) {
@@ -262,7 +256,7 @@ func conflictError(at instanceKey, address string, ttl time.Duration) error {
 	} else {
 		text += ", owned by a client session: choose another ID, or stop that client"
 	}
-	return refuse(http.StatusConflict, text)
+	return httpjson.Errorf(http.StatusConflict, "%s", text)
 }
 
 // register creates the znode of an instance that this process does not hold yet. It takes over an
@@ -369,17 +363,13 @@ func (g *registrar) ownsSession(id tiers.SessionID) bool {
 }
 
 // delete serves DELETE /v1/services/{service}/{id}, which deregisters an instance.
-func (h *Handler) delete(w http.ResponseWriter, r *http.Request) {
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
-	}
+func (h *Handler) delete(w http.ResponseWriter, r *http.Request, at instanceKey) error {
 	if err := h.removeInstance(r.Context(), at); err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	h.awaitVisible(r.Context(), at, func(i *discovery.Instance) bool { return i == nil })
 	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // visibilityTimeout is how long a write waits for its result to become visible to local reads.
@@ -453,13 +443,15 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bo
 	case errors.Is(err, tiers.ErrNoNode) && held:
 		return nil
 	case errors.Is(err, tiers.ErrNoNode):
-		return refuse(http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service,
-			at.id))
+		return httpjson.Errorf(http.StatusNotFound,
+			"%s has no instance %s", at.service,
+			at.id)
 	case err != nil:
 		return err
 	case other.TTL == 0:
-		return refuse(http.StatusConflict, fmt.Sprintf("instance %s is owned by a client session: stop that client, or drain the instance with \"strata services drain %s %s\"",
-			at.id, at.service, at.id))
+		return httpjson.Errorf(http.StatusConflict,
+			"instance %s is owned by a client session: stop that client, or drain the instance with \"strata services drain %s %s\"",
+			at.id, at.service, at.id)
 	}
 	other.Data = nil
 	if discovery.CheckAddr(other.Addr) != nil {

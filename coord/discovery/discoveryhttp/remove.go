@@ -3,7 +3,6 @@ package discoveryhttp
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
@@ -12,24 +11,20 @@ import (
 )
 
 // removeService removes a service that has no registered instances. See [discovery.Remove].
-func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
-	}
+func (h *Handler) removeService(w http.ResponseWriter, r *http.Request, at instanceKey) error {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	switch err := discovery.Remove(ctx, h.asOperator(r), h.dir+"/"+at.service, ""); {
 	case errors.Is(err, tiers.ErrNoNode):
-		httpjson.Text(w, http.StatusNotFound, fmt.Sprintf("service %s does not exist", at.service))
+		return httpjson.Errorf(http.StatusNotFound, "service %s does not exist", at.service)
 	case errors.Is(err, tiers.ErrNotEmpty):
-		httpjson.Text(w, http.StatusConflict,
-			fmt.Sprintf("service %s still has registered instances or nested services: stop them first", at.service))
+		return httpjson.Errorf(http.StatusConflict,
+			"service %s still has registered instances or nested services: stop them first", at.service)
 	case err != nil:
-		fail(w, err)
-	default:
-		w.WriteHeader(http.StatusNoContent)
+		return err
 	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // removeInstance deregisters an instance. If the instance is already gone but clients still use it
@@ -48,7 +43,7 @@ func (h *Handler) removeInstance(ctx context.Context, at instanceKey) error {
 	case errors.Is(removeErr, tiers.ErrNoNode):
 		return err
 	case errors.Is(removeErr, tiers.ErrNotEmpty):
-		return refuse(http.StatusConflict, removeErr.Error())
+		return httpjson.WithStatus(http.StatusConflict, removeErr)
 	default:
 		return removeErr
 	}

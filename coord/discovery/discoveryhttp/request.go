@@ -2,6 +2,7 @@ package discoveryhttp
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 const (
@@ -31,7 +33,7 @@ const (
 	minWeight, maxWeight = 0.001, 1000
 )
 
-// request is the JSON body of a registration. Its field names match those of Instance.
+// request is the JSON body of a registration. Its field names match those of servicejson.Instance.
 type request struct {
 	ID       string         `json:"id"`
 	Address  string         `json:"address"`
@@ -71,7 +73,7 @@ func (m *metadata) UnmarshalJSON(text []byte) error {
 	for key, raw := range values {
 		var value string
 		if err := json.Unmarshal(raw, &value); err != nil {
-			if key != metaWeight {
+			if key != servicejson.MetaWeight {
 				return fmt.Errorf("the value of %q in \"metadata\" must be a string", key)
 			}
 			value = string(raw) // validated by complete
@@ -83,7 +85,7 @@ func (m *metadata) UnmarshalJSON(text []byte) error {
 
 // weight returns the weight in m, or NaN if that is not a number. ok is false if there is none.
 func (m metadata) weight() (w float64, ok bool) {
-	text, ok := m[metaWeight]
+	text, ok := m[servicejson.MetaWeight]
 	w, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
 	if err != nil {
 		w = math.NaN()
@@ -103,11 +105,10 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 	if err == nil { // on error, keep the deadline so that the server does not wait for the rest
 		_ = control.SetReadDeadline(time.Time{})
 	}
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
-		return nil, refuse(http.StatusRequestEntityTooLarge,
-			fmt.Sprintf("the request body exceeds %d bytes: a registration should contain only an address and brief metadata", maxBody))
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
+		return nil, httpjson.Errorf(http.StatusRequestEntityTooLarge,
+			"the request body exceeds %d bytes: a registration should contain only an address and brief metadata", maxBody)
 	case err != nil:
 		return nil, httpjson.BadRequest("read the request body: %w", err)
 	}
@@ -129,8 +130,8 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 
 // explain describes a JSON decoding error in terms of JSON types rather than Go types.
 func explain(err error) string {
-	var kind *json.UnmarshalTypeError
-	if !errors.As(err, &kind) {
+	kind, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
 		return "invalid request body: " + strings.TrimPrefix(err.Error(), "json: ")
 	}
 	wanted := "a string"
@@ -164,9 +165,7 @@ func (q *request) complete(id string) error {
 		return httpjson.BadRequest("the instance ID is %s in the URL, but %s in the body", id, q.ID)
 	}
 	q.ID = id
-	if q.Address == "" {
-		q.Address = id
-	}
+	q.Address = cmp.Or(q.Address, id)
 	// Do not replace a wildcard host with the request's source address, which may be a proxy or a
 	// NAT gateway.
 	if err := discovery.CheckAddr(q.Address); err != nil {
@@ -183,7 +182,7 @@ func (q *request) complete(id string) error {
 	}
 	if w, ok := q.Metadata.weight(); ok && q.Weight == nil && !(w > 0) {
 		return httpjson.BadRequest(`invalid weight %q in "metadata": want a number from %v to %v; to stop traffic, set "state": "draining"`,
-			q.Metadata[metaWeight], minWeight, maxWeight)
+			q.Metadata[servicejson.MetaWeight], minWeight, maxWeight)
 	}
 	if q.Load < 0 {
 		return httpjson.BadRequest("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
@@ -209,18 +208,18 @@ func (q *request) applyTo(i *discovery.Instance) {
 	// Request fields such as Zone and Version override metadata entries with the same keys.
 	i.Meta = make(map[string]string, len(q.Metadata)+3)
 	maps.Copy(i.Meta, q.Metadata)
-	for name, value := range map[string]string{metaZone: q.Zone, metaVersion: q.Version} {
+	for name, value := range map[string]string{servicejson.MetaZone: q.Zone, servicejson.MetaVersion: q.Version} {
 		if value != "" {
 			i.Meta[name] = value
 		}
 	}
 	if q.Weight != nil {
-		i.Meta[metaWeight] = strconv.FormatFloat(*q.Weight, 'g', -1, 64)
+		i.Meta[servicejson.MetaWeight] = strconv.FormatFloat(*q.Weight, 'g', -1, 64)
 	}
 
 	// A request replaces the registration, but Update would keep the fields that Meta lacks.
-	i.Zone, i.Version = i.Meta[metaZone], i.Meta[metaVersion]
-	if _, ok := i.Meta[metaWeight]; !ok {
+	i.Zone, i.Version = i.Meta[servicejson.MetaZone], i.Meta[servicejson.MetaVersion]
+	if _, ok := i.Meta[servicejson.MetaWeight]; !ok {
 		i.Weight = 1
 	}
 }

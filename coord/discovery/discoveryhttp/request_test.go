@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
@@ -28,7 +30,7 @@ func FuzzRequest(f *testing.F) {
 			err = q.complete(id)
 		}
 		if err != nil {
-			if fail(w, err); w.Code/100 != 4 {
+			if httpjson.Error(w, err); w.Code/100 != 4 {
 				t.Errorf("status for body %q = %d (%v), want 4xx", body, w.Code, err)
 			}
 			return
@@ -65,7 +67,7 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 		ours, theirs := net.Pipe()
 		l := oneConnListener{conns: make(chan net.Conn, 1)}
 		l.conns <- theirs
-		server := &http.Server{Handler: http.HandlerFunc(new(Handler).put)}
+		server := &http.Server{Handler: http.HandlerFunc(endpoint(new(Handler).put).ServeHTTP)}
 		served := make(chan error)
 		go func() { served <- server.Serve(l) }()
 		go io.WriteString(ours, "PUT /v1/services/api/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{")
@@ -90,7 +92,7 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 // Earlier releases accepted and stored such a request.
 func TestStoredRegistrationWithInvalidWeightIsRestored(t *testing.T) {
 	for stored, want := range map[string]string{"0": "0.001", "abc": "1", "": "1", "5": "5"} {
-		q := &request{ID: "a:1", Metadata: metadata{metaWeight: stored}}
+		q := &request{ID: "a:1", Metadata: metadata{servicejson.MetaWeight: stored}}
 		file := append(encodeLine(lease{}, leaseSize), encodeLine(record{Service: "api", Request: q}, 0)...)
 		r, err := decodeRecord(file, timestamp{})
 		if err != nil {
@@ -98,7 +100,7 @@ func TestStoredRegistrationWithInvalidWeightIsRestored(t *testing.T) {
 		}
 		var i discovery.Instance
 		r.Request.applyTo(&i)
-		if got := i.Meta[metaWeight]; got != want {
+		if got := i.Meta[servicejson.MetaWeight]; got != want {
 			t.Errorf("restored weight for %q = %q, want %s", stored, got, want)
 		}
 	}
@@ -121,7 +123,7 @@ func TestRequestReplacesMirroredFields(t *testing.T) {
 	if i := apply(`{}`); i.Weight != 1 || i.Zone != "" || i.Version != "" {
 		t.Errorf("instance after an empty request = %+v, want the defaults", i)
 	}
-	if i := apply(`{"metadata": {"weight": 0.5}}`); i.Meta[metaWeight] != "0.5" {
+	if i := apply(`{"metadata": {"weight": 0.5}}`); i.Meta[servicejson.MetaWeight] != "0.5" {
 		t.Errorf("metadata for a numeric weight = %v, want weight 0.5", i.Meta)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
@@ -85,7 +86,7 @@ func (g *registrar) restoreAll(pending map[instanceKey]*registration) {
 // if another process has taken over an instance. That is not the case at a member that has just
 // started.
 func (g *registrar) connected() bool {
-	if n, ok := g.Node.(interface{ DiscoveryErr() error }); ok && n.DiscoveryErr() != nil {
+	if n, ok := g.Node.(apptier.DiscoveryReporter); ok && n.DiscoveryErr() != nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(g.running, requestTimeout)

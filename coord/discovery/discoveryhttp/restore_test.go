@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -52,7 +53,7 @@ func (f *frontend) wantRegistered(want string) {
 	}
 	defer w.Close()
 	znodes := discovery.NewSet(w.Instances()) // without retained instances
-	if got := formatService(discoveryhttp.Tell("api", znodes)); got != want {
+	if got := formatService((servicejson.View{Service: "api"}).Snapshot(znodes)); got != want {
 		f.t.Errorf("registered: %q, want %q", got, want)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gofrs/flock"
+	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
@@ -71,12 +72,12 @@ type store struct {
 	lock      *flock.Flock
 	isOpen    atomic.Bool
 	attempted bool // acquire has been called; used only by acquire
+	warnings  rate.Sometimes
 
 	mu            sync.Mutex
 	sessions      []tiers.SessionID   // oldest first; guarded by mu
 	sessionsDirty bool                // sessions differs from its file; guarded by mu
 	obsolete      map[string]struct{} // files that are yet to be removed; guarded by mu
-	warned        time.Time           // guarded by mu
 }
 
 // newStore returns the on-disk store for registrations, or nil if no directory is configured.
@@ -91,7 +92,7 @@ func newStore(cfg Storage) *store {
 		cfg.now = systemTime
 	}
 	return &store{
-		Storage: cfg, obsolete: make(map[string]struct{}),
+		Storage: cfg, obsolete: make(map[string]struct{}), warnings: rate.Sometimes{Interval: warnInterval},
 		lock: flock.New(filepath.Join(cfg.Dir, lockName), flock.SetPermissions(0o600)),
 	}
 }
@@ -306,13 +307,10 @@ func (s *store) flush() {
 }
 
 func (s *store) warn(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Since(s.warned) >= warnInterval {
-		s.warned = time.Now()
+	s.warnings.Do(func() {
 		s.Logger.Warn("cannot store HTTP registrations; a restart may lose recent changes",
 			"dir", s.Dir, "err", err)
-	}
+	})
 }
 
 // close releases the directory to the next process.

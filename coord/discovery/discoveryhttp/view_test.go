@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -97,7 +98,7 @@ func TestLongPollWaitsForChangeOfSelection(t *testing.T) {
 		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
 		f.putVersion("a:1", "2")
-		responses := make(chan discoveryhttp.Service, 2)
+		responses := make(chan servicejson.Service, 2)
 		for _, path := range []string{version2, api + "?meta=version=3"} {
 			index := other.get(path).Index
 			go func() { responses <- f.get(fmt.Sprintf("%s&wait=1m&index=%d", path, index)) }()
@@ -143,7 +144,7 @@ func TestStreamSendsOnlyChangesOfSelection(t *testing.T) {
 			}
 			data, _ := events.ReadBytes('\n')
 			_, _ = events.ReadByte() // the empty line
-			var s discoveryhttp.Service
+			var s servicejson.Service
 			if err := json.Unmarshal(data, &s); err != nil || formatService(&s) != want {
 				t.Errorf("event = %s, %v; want %s", data, err, want)
 			}

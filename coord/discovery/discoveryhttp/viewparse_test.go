@@ -18,13 +18,13 @@ func FuzzParseView(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if want := len(r.URL.Query()["meta"]); len(v.selection) != want {
-			t.Errorf("parseView(%q) selects %v, want %d keys", query, v.selection, want)
+		if want := len(r.URL.Query()["meta"]); len(v.Selection) != want {
+			t.Errorf("parseView(%q) selects %v, want %d keys", query, v.Selection, want)
 		}
-		decoded, err := url.ParseQuery(v.key().selection)
+		decoded, err := url.ParseQuery(v.Selection.String())
 		same := func(values []string, value string) bool { return values[0] == value }
-		if err != nil || !maps.EqualFunc(decoded, v.selection, same) {
-			t.Errorf("the cache key of %#v decodes to %v, %v", v.selection, decoded, err)
+		if err != nil || !maps.EqualFunc(decoded, v.Selection, same) {
+			t.Errorf("the cache key of %#v decodes to %v, %v", v.Selection, decoded, err)
 		}
 	})
 }

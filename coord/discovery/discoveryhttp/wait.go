@@ -12,6 +12,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
+	"github.com/strata-coord/strata/internal/recipe/selection"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 // keepAliveInterval is how often an idle event stream sends a keep-alive comment.
@@ -33,35 +35,28 @@ func parseWaitOptions(r *http.Request) (waitOptions, error) {
 }
 
 // service serves GET /v1/services/{service} as a plain read, a long poll or an event stream.
-func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
-	at, ok := parseKey(w, r)
-	if !ok {
-		return
-	}
+func (h *Handler) service(w http.ResponseWriter, r *http.Request, at instanceKey) error {
 	x, err := parseWaitOptions(r)
 	if err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	v, err := parseView(r, at.service)
 	if err != nil {
-		fail(w, err)
-		return
+		return err
 	}
 	directory := h.directory
 	if x.stream || x.Wait > 0 {
 		if err := h.waiting.Acquire(); err != nil {
-			fail(w, err)
-			return
+			return err
 		}
 		defer h.waiting.Release()
 		var release func()
 		directory, release = h.awaited.use(at.service)
 		defer release()
 	}
-	watcher, release := useWatcher(w, r, directory, at.service)
-	if watcher == nil {
-		return
+	watcher, release, err := useWatcher(r, directory, at.service)
+	if err != nil {
+		return err
 	}
 	defer release()
 	ctx, cancel := context.WithCancel(r.Context())
@@ -69,21 +64,22 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	defer context.AfterFunc(h.running, cancel)()
 	if x.stream {
 		h.stream(ctx, w, v, watcher)
-		return
+		return nil
 	}
 	set := watcher.Set()
 	if x.Wait > 0 {
 		set = h.poll(ctx, v, watcher, x)
 	}
-	key := bodyKey{service: v.service, selection: v.selection.String()}
+	key := bodyKey{service: v.Service, selection: v.Selection.String()}
 	send(w, "application/json", h.bodies.get(key, set,
-		func() []byte { return encodeService(v.snapshot(set)) }))
+		func() []byte { return encodeService(v.Snapshot(set)) }))
+	return nil
 }
 
 // poll serves a long poll. It waits until the view's content hash differs from the one that the
 // client sent, or until the timeout, and returns the current instances.
 func (h *Handler) poll(
-	ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions,
+	ctx context.Context, v servicejson.View, watcher *discovery.Watcher, x waitOptions,
 ) *discovery.Set {
 	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
@@ -110,7 +106,7 @@ func (h *Handler) poll(
 
 // stream sends a snapshot of the view and then its changes as server-sent events. Each event is
 // one line of JSON.
-func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, v view, watcher *discovery.Watcher) {
+func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, v servicejson.View, watcher *discovery.Watcher) {
 	httpjson.SetHeaders(w, "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables response buffering in nginx
 	ctx, cancel := context.WithCancel(ctx)
@@ -147,15 +143,15 @@ func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, v view, wat
 }
 
 // events yields the encoded events of a stream. Streams that make the same step share its encoding.
-func (h *Handler) events(ctx context.Context, v view, watcher *discovery.Watcher) iter.Seq[[]byte] {
+func (h *Handler) events(ctx context.Context, v servicejson.View, watcher *discovery.Watcher) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		var previous *discovery.Set
 		var index uint64 // of previous
-		key := bodyKey{service: v.service, selection: v.selection.String(), event: true}
+		key := bodyKey{service: v.Service, selection: v.Selection.String(), event: true}
 		for c := range watcher.Changes(ctx) {
 			key.update = previous != nil
 			event := h.bodies.getStep(key, previous, c.Set, func() ([]byte, uint64) {
-				s := v.step(previous, index, &c)
+				s := v.Step(previous, index, &c)
 				if s == nil {
 					return nil, index
 				}
@@ -167,4 +163,16 @@ func (h *Handler) events(ctx context.Context, v view, watcher *discovery.Watcher
 			}
 		}
 	}
+}
+
+// parseView returns the view of a service that the request's meta parameters select.
+func parseView(r *http.Request, service string) (servicejson.View, error) {
+	v := servicejson.View{Service: service, Selection: make(selection.Selection)}
+	for _, pair := range r.URL.Query()["meta"] {
+		key, value, _ := strings.Cut(pair, "=")
+		if err := v.Selection.Add(key, value); err != nil {
+			return servicejson.View{}, httpjson.BadRequest("invalid parameter meta=KEY=VALUE: %v", err)
+		}
+	}
+	return v, nil
 }

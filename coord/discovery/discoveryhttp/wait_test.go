@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 func TestLongPollReturnsOnChangeTimeoutOrShutdown(t *testing.T) {
@@ -20,7 +21,7 @@ func TestLongPollReturnsOnChangeTimeoutOrShutdown(t *testing.T) {
 		defer stop()
 		f.wantResponse(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
 		s := f.get(api)
-		responses := make(chan discoveryhttp.Service)
+		responses := make(chan servicejson.Service)
 		poll := func(wait string) {
 			go func() {
 				responses <- f.get(api + "?wait=" + wait + "&index=" +
@@ -60,7 +61,7 @@ func TestLongPollReturnsOnChangeTimeoutOrShutdown(t *testing.T) {
 }
 
 // longPoll runs the documented loop for d, alternating between fronts, and returns the responses.
-func longPoll(d time.Duration, fronts ...*frontend) (responses []discoveryhttp.Service) {
+func longPoll(d time.Duration, fronts ...*frontend) (responses []servicejson.Service) {
 	var index uint64
 	// The limit on the count stops a loop that spins without advancing fake time.
 	for start := time.Now(); time.Since(start) < d && len(responses) < 1000; {
@@ -118,7 +119,7 @@ func TestPollIsThrottledWhileMembersDisagree(t *testing.T) {
 
 		// A member that catches up in time does not return its older view.
 		path := api + "?wait=10s&index=" + strconv.FormatUint(ahead.get(api).Index, 10)
-		response := make(chan discoveryhttp.Service)
+		response := make(chan servicejson.Service)
 		start := time.Now()
 		go func() { response <- behind.get(path) }()
 		advance(100 * time.Millisecond)
@@ -152,7 +153,7 @@ func TestStreamSendsServiceAndThenChanges(t *testing.T) {
 			w.Close()
 		}()
 		lines := bufio.NewScanner(r)
-		next := func(want string) (s discoveryhttp.Service) {
+		next := func(want string) (s servicejson.Service) {
 			t.Helper()
 			for lines.Scan() {
 				if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {

@@ -70,9 +70,9 @@ func (c Condition) Check(op, path string, version int64, exists bool) error {
 		if exists {
 			state = "has the ETag " + tag
 		}
-		return httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
+		return httpjson.Errorf(http.StatusPreconditionFailed,
 			"%s %s: %s does not hold, because the value %s: read the current value and retry",
-			op, path, header, state))
+			op, path, header, state)
 	}
 
 	// An unknown version could be any version, so it satisfies neither header. Only If-None-Match

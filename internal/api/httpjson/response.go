@@ -68,3 +68,22 @@ func SetHeaders(w http.ResponseWriter, contentType string) {
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
 }
+
+// Respond sends err with [Error] or, if that is nil, v with [Write].
+func Respond(w http.ResponseWriter, v any, err error, extra ...Mapping) {
+	if err != nil {
+		Error(w, err, extra...)
+		return
+	}
+	Write(w, v)
+}
+
+// Handler returns a handler that calls serve, and sends its error with [Error]. If serve returns an
+// error, it must have sent nothing.
+func Handler(serve func(http.ResponseWriter, *http.Request) error, extra ...Mapping) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := serve(w, r); err != nil {
+			Error(w, err, extra...)
+		}
+	}
+}

@@ -69,25 +69,21 @@ func Parse(r *http.Request) (Options, error) {
 	case r.Method == http.MethodHead, index == "" && wait == "":
 		return Options{}, nil
 	case index == "":
-		return invalid("the wait parameter requires index=N, the index from the previous response")
+		return Options{}, httpjson.BadRequest("the wait parameter requires index=N, the index from the previous response")
 	}
 
 	o := Options{Wait: defaultWait}
 	var err error
 	if o.Index, err = strconv.ParseUint(index, 10, 64); err != nil {
-		return invalid("index=%q: want the index from the previous response", index)
+		return Options{}, httpjson.BadRequest("index=%q: want the index from the previous response", index)
 	}
 	if wait == "" {
 		return o, nil
 	}
 	if o.Wait, err = confparse.ParseDuration(wait); err != nil || o.Wait <= 0 || o.Wait > maxWait {
-		return invalid("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait)
+		return Options{}, httpjson.BadRequest("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait)
 	}
 	return o, nil
-}
-
-func invalid(format string, args ...any) (Options, error) {
-	return Options{}, httpjson.WithStatus(http.StatusBadRequest, fmt.Errorf(format, args...))
 }
 
 // Limit is a semaphore for long polls and event streams, each of which occupies a connection.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/api/etag"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +23,7 @@ type condition struct {
 
 func parseCondition(r *http.Request) (c condition, err error) {
 	for _, name := range []string{"seen", "version"} {
-		if queryParam(r, name) == fmt.Sprint(UnknownVersion) {
+		if httpinput.Param(r, name) == fmt.Sprint(UnknownVersion) {
 			return c, fmt.Errorf("%w: %s=%d: the version was unknown when the value was read: read the value again while a quorum is reachable",
 				tiers.ErrBadArguments, name, UnknownVersion)
 		}
@@ -30,7 +31,7 @@ func parseCondition(r *http.Request) (c condition, err error) {
 	if r.URL.Query().Has("seen") {
 		// An empty parameter comes from a script that has found no version, or has failed to read
 		// it. That script may create the value, but must not overwrite one.
-		text := cmp.Or(queryParam(r, "seen"), fmt.Sprint(config.Never))
+		text := cmp.Or(httpinput.Param(r, "seen"), fmt.Sprint(config.Never))
 		seen, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seen < config.Never {
 			return c, fmt.Errorf("%w: seen=%s: want a version number, or -1 for none",
@@ -47,7 +48,7 @@ func parseZxid(r *http.Request) (*tiers.Zxid, error) {
 	if !r.URL.Query().Has("changed_zxid") {
 		return nil, nil
 	}
-	text := queryParam(r, "changed_zxid")
+	text := httpinput.Param(r, "changed_zxid")
 	zxid, err := strconv.ParseInt(text, 0, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%w: changed_zxid=%.100q: want a zxid like 0x1f, as GET /v1/tree returns it",

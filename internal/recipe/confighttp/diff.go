@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -22,7 +23,7 @@ type Difference struct {
 }
 
 func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
-	d := Difference{Path: queryParam(r, "path")}
+	d := Difference{Path: httpinput.Param(r, "path")}
 	var err error
 	if d.From, err = h.versionParam(ctx, r, d.Path, "from", 1); err != nil {
 		return nil, err

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/internal/recipe/steps"
@@ -18,18 +20,18 @@ import (
 func (h *Handler) putExpiring(
 	ctx context.Context, r *http.Request, path string, value []byte, cond condition,
 ) (tiers.Stat, error) {
-	text := queryParam(r, "ttl")
+	text := httpinput.Param(r, "ttl")
 	ttl, err := confparse.ParseDuration(text)
 	if err != nil {
 		return tiers.Stat{}, fmt.Errorf("%w: ttl=%.100q: %w", tiers.ErrBadArguments, text, err)
 	}
-	if cond.seen != nil || cond.zxid != nil || cond.headers.IsSet() || queryParam(r, "message") != "" {
+	if cond.seen != nil || cond.zxid != nil || cond.headers.IsSet() || httpinput.Param(r, "message") != "" {
 		return tiers.Stat{}, fmt.Errorf("%w: ttl cannot be combined with seen, changed_zxid, If-Match, If-None-Match or message: for a lock, use /v1/locks/holder",
 			tiers.ErrBadArguments)
 	}
 
 	caller := h.cfg.Caller(r)
-	tree := callerTree{creatorTier{tiers.As(h.cfg.Node.Tier(), caller...), revert.CreatorACL(caller)}}
+	tree := apptier.View{Tree: creatorTier{tiers.As(h.cfg.Node.Tier(), caller...), revert.CreatorACL(caller)}}
 	stat, err := data.Stat(ctx, tree, path)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: no quorum has responded, so nothing was written: repeat the request", err)

@@ -1,11 +1,7 @@
 // Package confighttp serves versioned configuration over HTTP, so that clients in any language can
 // read, write, compare and roll back values and releases.
 //
-//	mux.Handle("/v1/config/", confighttp.New(confighttp.Config{Node: node}))
-//
-// The [Handler] does not authenticate requests, so the application must restrict access to it.
-// Members and agents serve it on their admin listener. GET /v1/config/openapi.yaml returns the API
-// specification.
+// The admin API serves the [Handler] after authenticating the request, and limits its long polls.
 package confighttp
 
 import (
@@ -57,13 +53,12 @@ type Config struct {
 
 // Handler serves the paths under /v1/config. Its methods may be called concurrently.
 //
-// It serves up to 100,000 long polls at a time, and equal ones share their reads. To end them at a
-// shutdown, cancel the contexts of their requests, for example through http.Server.BaseContext.
+// Equal long polls share their reads. To end them at a shutdown, cancel the contexts of their
+// requests.
 type Handler struct {
-	cfg     Config
-	mux     *http.ServeMux
-	waiting longpoll.Limit
-	turns   chan struct{} // semaphore; see takeTurn
+	cfg   Config
+	mux   *http.ServeMux
+	turns chan struct{} // semaphore; see takeTurn
 
 	// The steps of long polls; see request.
 	checks       longpoll.Groups[pollKey, bool]
@@ -72,10 +67,7 @@ type Handler struct {
 
 // New returns a Handler that serves the configuration of cfg.Node.
 func New(cfg Config) *Handler {
-	h := &Handler{
-		cfg: cfg, mux: http.NewServeMux(),
-		waiting: make(longpoll.Limit, longpoll.DefaultLimit), turns: make(chan struct{}, maxTurns),
-	}
+	h := &Handler{cfg: cfg, mux: http.NewServeMux(), turns: make(chan struct{}, maxTurns)}
 	if cfg.Caller == nil {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
 	}
@@ -89,9 +81,9 @@ func New(cfg Config) *Handler {
 func (h *Handler) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /v1/config/log":      jsonHandler(h.log),
-		"GET /v1/config/value":    h.value,
+		"GET /v1/config/value":    httpjson.Handler(h.value),
 		"PUT /v1/config/value":    jsonHandler(h.put),
-		"GET /v1/config/values":   h.values,
+		"GET /v1/config/values":   httpjson.Handler(h.values),
 		"GET /v1/config/diff":     jsonHandler(h.diff),
 		"PUT /v1/config/rollback": jsonHandler(h.rollback),
 		"GET /v1/config/releases": jsonHandler(h.releases),
@@ -166,12 +158,11 @@ type Value struct {
 // ValueOf converts a revision and its data to their JSON form.
 func ValueOf(path string, r *tiers.Revision, data []byte) Value {
 	v := Value{Path: path, Version: VersionOf(r), Index: indexOf(r)}
-	text := string(data)
-	if r.Deleted {
-		return v
-	} else if utf8.Valid(data) {
-		v.Value = &text
-	} else {
+	switch {
+	case r.Deleted:
+	case utf8.Valid(data):
+		v.Value = new(string(data))
+	default:
 		v.ValueBase64 = data
 	}
 	return v
@@ -184,7 +175,7 @@ type Written struct {
 }
 
 func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
-	path := queryParam(r, "path")
+	path := httpinput.Param(r, "path")
 	list, err := config.Log(ctx, h.cfg.Node, path)
 	return LogOf(path, list), err
 }
@@ -195,7 +186,7 @@ func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
 func (h *Handler) versionParam(
 	ctx context.Context, r *http.Request, path, key string, place int,
 ) (int64, error) {
-	if text := queryParam(r, key); text != "" {
+	if text := httpinput.Param(r, key); text != "" {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 {
 			return 0, fmt.Errorf("%w: %s=%s: want a version number", tiers.ErrBadArguments,
@@ -214,7 +205,7 @@ func (h *Handler) versionParam(
 }
 
 func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
-	path := queryParam(r, "path")
+	path := httpinput.Param(r, "path")
 	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -235,7 +226,7 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if r.URL.Query().Has("ttl") {
 		stat, err = h.putExpiring(ctx, r, path, data, cond)
 	} else {
-		message, caller := queryParam(r, "message"), h.cfg.Caller(r)
+		message, caller := httpinput.Param(r, "message"), h.cfg.Caller(r)
 		err = cond.write(func(seen *int64) (err error) {
 			if seen != nil {
 				stat, err = config.PutIf(ctx, h.cfg.Node, path, data, *seen, message, caller...)
@@ -286,8 +277,8 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 }
 
 func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
-	path := queryParam(r, "path")
-	if queryParam(r, "version") == "" {
+	path := httpinput.Param(r, "path")
+	if httpinput.Param(r, "version") == "" {
 		return nil, fmt.Errorf("%w: specify the version to roll back to with version=NUMBER",
 			tiers.ErrBadArguments)
 	}
@@ -299,7 +290,7 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	message, caller := queryParam(r, "message"), h.cfg.Caller(r)
+	message, caller := httpinput.Param(r, "message"), h.cfg.Caller(r)
 	var created int64
 	err = cond.write(func(seen *int64) (err error) {
 		if seen != nil {
@@ -312,9 +303,6 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	return Written{Path: path, Version: created}, err
 }
 
-// queryParam returns a URL query parameter. Unlike r.FormValue, it never reads the request body.
-func queryParam(r *http.Request, key string) string { return httpinput.Param(r, key) }
-
 // jsonHandler adapts f to an HTTP handler that applies the request timeout and sends f's result as
 // JSON.
 func jsonHandler(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
@@ -322,14 +310,10 @@ func jsonHandler(f func(context.Context, *http.Request) (any, error)) http.Handl
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		v, err := f(ctx, r)
-		if changed := (*release.ChangedError)(nil); errors.As(err, &changed) {
+		if _, changed := errors.AsType[*release.ChangedError](err); changed {
 			err = httpjson.WithStatus(http.StatusConflict, err)
 		}
-		if err != nil {
-			httpjson.Error(w, err, releaseStatuses...)
-			return
-		}
-		httpjson.Write(w, v)
+		httpjson.Respond(w, v, err, releaseStatuses...)
 	}
 }
 

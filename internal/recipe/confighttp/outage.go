@@ -34,20 +34,9 @@ const (
 
 var errNoQuorum = fmt.Errorf("%w: no quorum is reachable", tiers.ErrUnavailable)
 
-// isDisconnected reports whether node is an agent that has no member, and has found none with a
-// quorum.
-func isDisconnected(node config.Node) bool {
-	var source any = node
-	if entry := apptier.EntryOf(node.Tier()); entry != nil {
-		source = entry.Conn
-	}
-	reporter, ok := source.(apptier.DisconnectReporter)
-	return ok && reporter.Disconnected()
-}
-
 // inOutage reports whether node is known to reach no quorum. An election or a failover is not an
 // outage.
-func inOutage(node config.Node) bool { return tiers.Alone(node) || isDisconnected(node) }
+func inOutage(node config.Node) bool { return tiers.Alone(node) || apptier.Disconnected(node) }
 
 // withQuorum calls read, which needs a quorum to read path, and returns its error. It returns
 // errNoQuorum instead if an outage prevents or interrupts the read. A read of a strong route is
@@ -59,7 +48,7 @@ func withQuorum(
 		return read(ctx)
 	}
 	// A member reports a returning quorum to its agents with a delay, so the read gets a first try.
-	if isDisconnected(node) {
+	if apptier.Disconnected(node) {
 		return errNoQuorum
 	}
 
@@ -126,7 +115,7 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 
 // localHistory reads a history from the replica of a member without a quorum.
 func localHistory(ctx context.Context, node config.Node, q tiers.Query) (tiers.View, error) {
-	if isDisconnected(node) {
+	if apptier.Disconnected(node) {
 		return tiers.View{}, errNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, localHistoryTimeout)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -52,7 +53,7 @@ func latestRollback(log []release.Record, name string) string {
 
 func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	limit := defaultReleases
-	if text := queryParam(r, "most"); text != "" {
+	if text := httpinput.Param(r, "most"); text != "" {
 		var err error
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 {
 			return nil, fmt.Errorf("%w: most=%s: want a number", tiers.ErrBadArguments, text)

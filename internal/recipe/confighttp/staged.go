@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -55,15 +56,9 @@ func (h *Handler) staged(ctx context.Context, visible *visibility) ([]Staged, er
 	return list, err
 }
 
-// callerTree accesses the znode tree with the ACL identities of the client that sent an HTTP
-// request.
-type callerTree struct{ tier tiers.Tier }
-
-func (t callerTree) Tier() tiers.Tier { return t.tier }
-
 // asCaller returns the tree with the ACL identities of the client that sent r, and that client's
 // name for a rollout's log.
-func (h *Handler) asCaller(r *http.Request) (tree callerTree, operator string) {
+func (h *Handler) asCaller(r *http.Request) (tree apptier.View, operator string) {
 	caller := h.cfg.Caller(r)
 	if len(caller) > 0 {
 		operator = caller[0].ID
@@ -71,7 +66,7 @@ func (h *Handler) asCaller(r *http.Request) (tree callerTree, operator string) {
 			operator, _, _ = strings.Cut(operator, ":")
 		}
 	}
-	return callerTree{tiers.As(h.cfg.Node.Tier(), caller...)}, operator
+	return apptier.View{Tree: tiers.As(h.cfg.Node.Tier(), caller...)}, operator
 }
 
 func (h *Handler) pause(ctx context.Context, r *http.Request) (any, error) {

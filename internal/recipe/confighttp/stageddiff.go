@@ -52,7 +52,7 @@ func (h *Handler) diffRollout(ctx context.Context, r *http.Request) (any, error)
 
 // diffStagedChange returns the diff of one of a rollout's changes. It applies its own timeouts.
 func diffStagedChange(
-	ctx context.Context, tree callerTree, record rollout.Record, c rollout.Change,
+	ctx context.Context, tree tiers.Provider, record rollout.Record, c rollout.Change,
 ) (stagedDiff, error) {
 	readCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

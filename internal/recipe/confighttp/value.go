@@ -11,7 +11,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,25 +23,22 @@ const (
 )
 
 // value serves GET /v1/config/value as a plain read or a long poll.
-func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) value(w http.ResponseWriter, r *http.Request) error {
 	q, err := h.newRequest(r, tiers.ScopePersistent)
 	if err != nil {
-		httpjson.Error(w, err)
-		return
+		return err
 	}
 	q.isCurrent = h.isCurrent
 	q.prepare = func(ctx context.Context) (body, error) { return h.prepareValue(ctx, r, q.key.path) }
 
 	for range maxValueReads {
 		err = q.respond(w, r)
-		replaced := errors.Is(err, tiers.ErrNoRevision) && queryParam(r, "version") == ""
+		replaced := errors.Is(err, tiers.ErrNoRevision) && httpinput.Param(r, "version") == ""
 		if !replaced {
 			break
 		}
 	}
-	if err != nil {
-		httpjson.Error(w, err)
-	}
+	return err
 }
 
 // prepareValue prepares the JSON of [ValueOf].
@@ -63,7 +60,7 @@ func (h *Handler) openRequested(
 ) (v storedVersion, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if queryParam(r, "version") != "" {
+	if httpinput.Param(r, "version") != "" {
 		number, err := h.versionParam(ctx, r, path, "version", 0)
 		if err != nil {
 			return storedVersion{}, err

@@ -17,7 +17,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/recipe/large"
@@ -41,14 +41,8 @@ type listing struct {
 }
 
 // values serves GET /v1/config/values as a plain read or a long poll.
-func (h *Handler) values(w http.ResponseWriter, r *http.Request) {
-	if err := h.serveListing(w, r, queryParam(r, "path")); err != nil {
-		httpjson.Error(w, err)
-	}
-}
-
-// serveListing sends the values below a prefix. If it returns an error, it has sent nothing.
-func (h *Handler) serveListing(w http.ResponseWriter, r *http.Request, prefix string) error {
+func (h *Handler) values(w http.ResponseWriter, r *http.Request) error {
+	prefix := httpinput.Param(r, "path")
 	if err := h.checkPrefix(prefix); err != nil {
 		return err
 	}

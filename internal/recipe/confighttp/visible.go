@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
@@ -47,21 +48,11 @@ func (h *Handler) ifVisible(next func(context.Context, *http.Request) (any, erro
 }
 
 func (v *visibility) hidesRelease(ctx context.Context, r *release.Record) bool {
-	for _, c := range r.Changes {
-		if v.hides(ctx, c.Path) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Changes, func(c release.Changed) bool { return v.hides(ctx, c.Path) })
 }
 
 func (v *visibility) hidesRollout(ctx context.Context, r *rollout.Record) bool {
-	for _, c := range r.Changes {
-		if v.hides(ctx, c.Path) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Changes, func(c rollout.Change) bool { return v.hides(ctx, c.Path) })
 }
 
 func (v *visibility) hides(ctx context.Context, path string) bool {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/savedstate"
@@ -78,11 +79,11 @@ func (h *Handler) newRequest(r *http.Request, scope tiers.Scope) (*request, erro
 	switch {
 	case err != nil:
 		return nil, err
-	case poll.Wait > 0 && queryParam(r, "version") != "":
+	case poll.Wait > 0 && httpinput.Param(r, "version") != "":
 		return nil, fmt.Errorf("%w: a long poll returns the current version: omit either version or index",
 			tiers.ErrBadArguments)
 	}
-	q := &request{h: h, key: pollKey{path: queryParam(r, "path"), scope: scope, index: poll.Index}}
+	q := &request{h: h, key: pollKey{path: httpinput.Param(r, "path"), scope: scope, index: poll.Index}}
 	if tiers.ValidPath(q.key.path) { // otherwise the read explains the error
 		q.wait = poll.Wait
 	}
@@ -104,10 +105,6 @@ func (q *request) respond(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (q *request) poll(ctx context.Context) (body, error) {
-	if err := q.h.waiting.Acquire(); err != nil {
-		return body{}, err
-	}
-	defer q.h.waiting.Release()
 	expiry, cancel := context.WithTimeout(ctx, q.wait)
 	defer cancel()
 

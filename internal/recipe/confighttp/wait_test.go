@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/longpoll"
@@ -57,7 +55,7 @@ func TestLongPollEndsOnChangeOrTimeout(t *testing.T) {
 	}
 }
 
-func TestLongPollsAreValidatedAndLimited(t *testing.T) {
+func TestLongPollsAreValidated(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		expect := func(query string, want int) {
@@ -69,22 +67,6 @@ func TestLongPollsAreValidatedAndLimited(t *testing.T) {
 			"index=0&version=0", "index=0&path=relative"} {
 			expect(query, http.StatusBadRequest)
 		}
-
-		const limit = 3
-		f.handler.SetMaxWaiting(limit)
-		var polls sync.WaitGroup
-		for range limit {
-			polls.Go(func() { expect("index=0", http.StatusOK) })
-		}
-		synctest.Wait()
-		expect("index=0", http.StatusServiceUnavailable)
-		if w := f.send(http.MethodGet, "values?index=0", ""); w.Code != http.StatusServiceUnavailable {
-			t.Errorf("poll of a prefix = %d %s, want 503 from the shared limit", w.Code, w.Body)
-		}
-		expect("", http.StatusNotFound)
-		f.change("put")
-		polls.Wait()
-		expect("index=0", http.StatusOK)
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -49,27 +48,8 @@ func asCaller(r *http.Request, t tiers.Provider) tiers.Provider {
 	if len(ids) == 0 {
 		return t
 	}
-	return callerNode{t, tiers.As(t.Tier(), ids...)}
+	return apptier.As(t, ids...)
 }
-
-// callerNode is a node whose requests have a caller's ACL identities. It still reports outages.
-type callerNode struct {
-	node tiers.Provider
-	tier tiers.Tier
-}
-
-var (
-	_ tiers.QuorumReporter       = callerNode{}
-	_ apptier.DisconnectReporter = callerNode{}
-)
-
-func (n callerNode) Tier() tiers.Tier { return n.tier }
-
-// Alone implements tiers.QuorumReporter.
-func (n callerNode) Alone() bool { return tiers.Alone(n.node) }
-
-// Disconnected implements apptier.DisconnectReporter.
-func (n callerNode) Disconnected() bool { return agentconn.Of(n.node).Disconnected() }
 
 // permissionKey returns a name that is equal for callers with the same ACL permissions, and safe in
 // a file name. It is empty for callers without identities.

@@ -13,7 +13,9 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -74,7 +76,7 @@ func (s *Services) handlerFor(ids []tiers.Identity) (*discoveryhttp.Handler, err
 	}
 	c := s.cfg
 	if len(ids) > 0 {
-		c.Node = identifiedNode{c.Node, tiers.As(c.Node.Tier(), ids...)}
+		c.Node = identifiedNode{apptier.As(c.Node, ids...), c.Node}
 		c.Storage.Dir = storageDir(&s.cfg, ids)
 	}
 	h, err := discoveryhttp.New(c)
@@ -86,14 +88,14 @@ func (s *Services) handlerFor(ids []tiers.Identity) (*discoveryhttp.Handler, err
 
 // identifiedNode is a node whose requests have additional ACL identities.
 type identifiedNode struct {
-	discoveryhttp.Node
-	tier tiers.Tier
+	apptier.View
+	sessions discoveryhttp.Node
 }
 
-func (n identifiedNode) Tier() tiers.Tier { return n.tier }
-
-// Alone implements tiers.QuorumReporter.
-func (n identifiedNode) Alone() bool { return tiers.Alone(n.Node) }
+// NewSession implements discoveryhttp.Node.
+func (n identifiedNode) NewSession(ctx context.Context, timeout time.Duration) (*session.Session, error) {
+	return n.sessions.NewSession(ctx, timeout)
+}
 
 // ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
 func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {

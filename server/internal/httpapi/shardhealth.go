@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -72,7 +73,7 @@ func (h *shardHealth) sample(ctx context.Context, t tiers.Tier, groups []shardGr
 	}
 	h.samples = make(map[string]groupSample)
 	for _, g := range groups {
-		if status, err := shard.Inspect(ctx, &bareTree{t}, g.path); err == nil {
+		if status, err := shard.Inspect(ctx, apptier.View{Tree: t}, g.path); err == nil {
 			h.samples[g.path] = sampleGroup(g, status, previous[g.path])
 		}
 	}

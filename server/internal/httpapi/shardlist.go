@@ -9,12 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -155,7 +154,7 @@ func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, er
 		if q.Below != "" {
 			health = new(shardHealth)
 		}
-		list.Health = health.summarize(r.Context(), tree.tier, groups, list.Groups)
+		list.Health = health.summarize(r.Context(), tree.Tree, groups, list.Groups)
 	}
 	return list, nil
 }

@@ -5,12 +5,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -144,7 +144,7 @@ func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 	if err != nil || s.isStale() {
 		return nil
 	}
-	privileged := &bareTree{tiers.As(tree, identity.Super())}
+	privileged := apptier.View{Tree: tiers.As(tree, identity.Super())}
 	groups := make(map[string][]*shard.Status)
 	for _, g := range found[:min(len(found), maxShardGroups)] {
 		status, err := shard.Inspect(ctx, privileged, g.path)

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -25,7 +25,7 @@ type Shards struct {
 	// Stale reports whether this server has no quorum or lags. Primaries may then have lost their
 	// leases, although its replica still lists them. If Stale is nil, the server is never stale.
 	Stale func() bool
-	tree  atomic.Pointer[bareTree] // nil before Start
+	tree  atomic.Pointer[apptier.View] // nil before Start
 
 	registry shardRegistry
 	health   shardHealth
@@ -36,13 +36,8 @@ func (s *Shards) Connect(queries *clusterquery.Service) {
 	clusterquery.Handle(queries, kindShards, s.respond)
 }
 
-// bareTree is a tiers.Provider for a fixed tier.
-type bareTree struct{ tier tiers.Tier }
-
-func (b *bareTree) Tier() tiers.Tier { return b.tier }
-
 // Start makes the handler read from t.
-func (s *Shards) Start(t tiers.Tier) { s.tree.Store(&bareTree{t}) }
+func (s *Shards) Start(t tiers.Tier) { s.tree.Store(&apptier.View{Tree: t}) }
 
 // ServeHTTP lists the groups, or returns the shard.Status of the group in the parameter path.
 func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/traffic/tally"
@@ -137,7 +138,7 @@ func TestRegistryKeepsRunningAndRecentlyStoppedGroups(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
 	create := func(path, spec string) {
-		if _, err := data.Put(t.Context(), &bareTree{tier}, path+tableSuffix, []byte(spec)); err != nil {
+		if _, err := data.Put(t.Context(), apptier.View{Tree: tier}, path+tableSuffix, []byte(spec)); err != nil {
 			t.Fatal(err)
 		}
 	}

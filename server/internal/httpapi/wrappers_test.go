@@ -9,12 +9,6 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type: "attributedTier",
-		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return attributedTier{inner,
-				tiers.Tag("operator")}
-		},
-	}, wrappertest.Wrapper{
 		Type:          "treeSnapshot",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return &treeSnapshot{Tier: inner} },
 		HidesFeed:     "it is an immutable snapshot",

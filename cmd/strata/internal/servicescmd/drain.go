@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -112,7 +112,7 @@ instances. If the drained instance is not registered, it lists the hash instead,
 				case err != nil:
 					return err
 				case output == "json":
-					return cli.PrintJSONLine(cmd.OutOrStdout(), discoveryhttp.NewSettings(name, s))
+					return cli.PrintJSONLine(cmd.OutOrStdout(), servicejson.NewSettings(name, s))
 				case len(s.Drains) == 0:
 					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s has no drains", name))
 					return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 func newServicesPolicy(c *servicesCommand) *cobra.Command {
@@ -53,7 +53,7 @@ znode or its nearest existing ancestor.`,
 				if err != nil {
 					return err
 				}
-				policy := discoveryhttp.NewSettings(name, s).Policy
+				policy := servicejson.NewSettings(name, s).Policy
 				return cli.PrintAs(cmd.OutOrStdout(), output,
 					map[string]string{"service": name, "policy": policy}, policy+"\n")
 			})

@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -245,7 +245,7 @@ func (c *servicesCommand) show(
 	if c.watch {
 		return follow(ctx, out, w, name, c.output)
 	}
-	s := discoveryhttp.Tell(name, w.Set())
+	s := servicejson.View{Service: name}.Snapshot(w.Set())
 	switch {
 	case w.Set().FailClosed() && w.Set().Err() != nil:
 		return fmt.Errorf("service %s fails closed, and its instances cannot be confirmed: %w",

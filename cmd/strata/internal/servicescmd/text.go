@@ -11,11 +11,11 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 // printInstances prints a service as a table.
-func printInstances(w io.Writer, s *discoveryhttp.Service, now time.Time) error {
+func printInstances(w io.Writer, s *servicejson.Service, now time.Time) error {
 	if text := ruleText(s); text != "" {
 		fmt.Fprintln(w, text)
 	}
@@ -43,7 +43,7 @@ func printInstances(w io.Writer, s *discoveryhttp.Service, now time.Time) error 
 }
 
 // reason formats the author and the cause of an instance's state.
-func reason(i *discoveryhttp.Instance) string {
+func reason(i *servicejson.Instance) string {
 	switch {
 	case i.By == "" || i.Why == "":
 		return i.By + i.Why
@@ -52,7 +52,7 @@ func reason(i *discoveryhttp.Instance) string {
 }
 
 // ruleText explains why the listed instances differ from the registered ones, if they do.
-func ruleText(s *discoveryhttp.Service) string {
+func ruleText(s *servicejson.Service) string {
 	if s.RuleWhy == "" {
 		return ""
 	}
@@ -65,7 +65,7 @@ func follow(
 ) error {
 	known := make(map[string]string)
 	rule := ""
-	for s := range discoveryhttp.Follow(ctx, name, w) {
+	for s := range servicejson.Follow(ctx, name, w) {
 		var err error
 		if format == "json" {
 			err = cli.PrintJSONLine(out, s)
@@ -81,7 +81,7 @@ func follow(
 
 // changeText returns a line for each service instance that was added, changed or removed. known
 // holds the last line printed for each instance ID, and rule holds the last result of ruleText.
-func changeText(s *discoveryhttp.Service, known map[string]string, rule *string) string {
+func changeText(s *servicejson.Service, known map[string]string, rule *string) string {
 	var lines strings.Builder
 	if text := ruleText(s); text != *rule {
 		*rule = text
@@ -120,7 +120,7 @@ func changeText(s *discoveryhttp.Service, known map[string]string, rule *string)
 }
 
 // instanceText formats an instance as one line: STATE ID [KEY=VALUE...].
-func instanceText(i *discoveryhttp.Instance) string {
+func instanceText(i *servicejson.Instance) string {
 	words := []string{i.State.String(), cli.Quote(i.ID)}
 	for _, x := range []struct{ name, value string }{{"address", i.Address}, {"zone", i.Zone},
 		{"version", i.Version}, {"why", reason(i)}} {

@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
 func TestPrintInstancesFormatsAndEscapesTable(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	s := &discoveryhttp.Service{Rule: "kept-cut", RuleWhy: "no member",
-		Instances: []discoveryhttp.Instance{
+	s := &servicejson.Service{Rule: "kept-cut", RuleWhy: "no member",
+		Instances: []servicejson.Instance{
 			{ID: "a:1", Address: "a:1", Weight: 1, Since: now.Add(-90 * time.Minute)},
 			{ID: "b", Address: "b:1", Weight: 0.5, State: discovery.Draining,
 				Since: now.Add(-72 * time.Hour), Why: "\x1b[2J"},

@@ -1,4 +1,5 @@
-package discoveryhttp
+// Package servicejson defines the JSON forms of services, which the HTTP API and the CLI share.
+package servicejson
 
 import (
 	"context"
@@ -15,7 +16,7 @@ import (
 type Service struct {
 	Name string `json:"service"`
 	// Meta repeats the request's selection, to which the other fields are restricted. It is empty if
-	// the request had none, or if the server is too old to apply it.
+	// the request had none.
 	Meta map[string]string `json:"meta,omitempty"`
 	// Index is a hash of the service's state, which a long poll passes back to wait for a change.
 	// Members and agents with the same view agree on it. It is below 2⁵³. Compare it only for
@@ -56,20 +57,18 @@ type Instance struct {
 	Retained bool `json:"retained,omitempty"`
 }
 
-var ruleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.KeptLost: "kept-lost",
+// RuleNames has the values of Service.Rule.
+var RuleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.KeptLost: "kept-lost",
 	discovery.KeptCut: "kept-cut"}
 
-// Tell returns a complete snapshot of the named service in its JSON form.
-func Tell(name string, s *discovery.Set) *Service { return view{service: name}.snapshot(s) }
-
-// snapshot implements [Tell] for the selected instances.
-func (v view) snapshot(s *discovery.Set) *Service {
+// Snapshot returns the JSON form of the selected instances of s.
+func (v View) Snapshot(s *discovery.Set) *Service {
 	t := v.header(s)
-	t.Index = v.index(s)
-	selected := slices.Collect(v.instances(s))
+	t.Index = v.Index(s)
+	selected := slices.Collect(v.Instances(s))
 	t.Instances = make([]Instance, 0, len(selected))
 	for _, i := range selected {
-		t.Instances = append(t.Instances, instanceOf(i))
+		t.Instances = append(t.Instances, InstanceOf(i))
 	}
 	return t
 }
@@ -83,7 +82,7 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 		var previous *discovery.Set
 		var index uint64 // of previous
 		for c := range w.Changes(ctx) {
-			t := view{service: name}.step(previous, index, &c)
+			t := View{Service: name}.Step(previous, index, &c)
 			previous = c.Set
 			if t == nil {
 				continue
@@ -96,15 +95,15 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 	}
 }
 
-// step returns the snapshot or update that reports c to a client that has the set previous, with
+// Step returns the snapshot or update that reports c to a client that has the set previous, with
 // the given index. The result is nil if the view has not changed. previous is nil for a new client.
-func (v view) step(previous *discovery.Set, index uint64, c *discovery.Change) *Service {
+func (v View) Step(previous *discovery.Set, index uint64, c *discovery.Change) *Service {
 	if previous == nil {
-		return v.snapshot(c.Set)
+		return v.Snapshot(c.Set)
 	}
 	t := v.header(c.Set)
 	if last := v.header(previous); last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) {
-		return v.snapshot(c.Set)
+		return v.Snapshot(c.Set)
 	}
 	selected := v.filter(previous, c)
 	if len(selected.Added)+len(selected.Updated)+len(selected.Removed) == 0 {
@@ -116,9 +115,9 @@ func (v view) step(previous *discovery.Set, index uint64, c *discovery.Change) *
 }
 
 // header returns a Service with the fields that snapshots and updates have in common.
-func (v view) header(s *discovery.Set) *Service {
+func (v View) header(s *discovery.Set) *Service {
 	rule := v.rule(s)
-	t := &Service{Name: v.service, Meta: v.selection, Rule: ruleNames[rule]}
+	t := &Service{Name: v.Service, Meta: v.Selection, Rule: RuleNames[rule]}
 	if rule != discovery.Live {
 		t.RuleSince, t.RuleWhy = s.Since().UTC(), s.Err().Error()
 	}
@@ -129,7 +128,7 @@ func (v view) header(s *discovery.Set) *Service {
 func (t *Service) addChanges(c *discovery.Change) {
 	for _, some := range [][]*discovery.Instance{c.Added, c.Updated} {
 		for _, i := range some {
-			t.Changed = append(t.Changed, instanceOf(i))
+			t.Changed = append(t.Changed, InstanceOf(i))
 		}
 	}
 	for _, i := range c.Removed {
@@ -137,12 +136,13 @@ func (t *Service) addChanges(c *discovery.Change) {
 	}
 }
 
-func instanceOf(i *discovery.Instance) Instance {
+// InstanceOf returns the JSON form of i.
+func InstanceOf(i *discovery.Instance) Instance {
 	t := Instance{
 		ID: i.ID, Address: i.Addr, State: i.State,
 		Since: i.Since.UTC().Truncate(time.Millisecond), By: i.By, Why: i.Why,
-		Ports: i.Ports, Metadata: metadataOf(i), Weight: i.Weight, Zone: i.Zone,
-		Version: i.Version, Load: i.Load, Ready: callable(i), Retained: i.Retained(),
+		Ports: i.Ports, Metadata: MetadataOf(i), Weight: i.Weight, Zone: i.Zone,
+		Version: i.Version, Load: i.Load, Ready: Callable(i), Retained: i.Retained(),
 	}
 	if i.TTL > 0 {
 		t.TTL = i.TTL.String()
@@ -150,23 +150,23 @@ func instanceOf(i *discovery.Instance) Instance {
 	return t
 }
 
-// callable reports whether an instance is ready and has an address. One that has only an ID, or
+// Callable reports whether an instance is ready and has an address. One that has only an ID, or
 // application-defined data, is of no use to an HTTP client.
-func callable(i *discovery.Instance) bool {
+func Callable(i *discovery.Instance) bool {
 	return i.Ready() && strings.ContainsAny(i.Addr, ":.")
 }
 
 // These keys of discovery.Instance.Meta have their own fields in the JSON form.
 const (
-	metaZone    = "zone"
-	metaVersion = "version"
-	metaWeight  = "weight"
+	MetaZone    = "zone"
+	MetaVersion = "version"
+	MetaWeight  = "weight"
 )
 
-// metadataOf returns the instance's Meta without the keys that have their own JSON fields.
-func metadataOf(i *discovery.Instance) map[string]string {
+// MetadataOf returns the instance's Meta without the keys that have their own JSON fields.
+func MetadataOf(i *discovery.Instance) map[string]string {
 	own := 0
-	for _, name := range []string{metaZone, metaVersion, metaWeight} {
+	for _, name := range []string{MetaZone, MetaVersion, MetaWeight} {
 		if _, there := i.Meta[name]; there {
 			own++
 		}
@@ -178,8 +178,8 @@ func metadataOf(i *discovery.Instance) map[string]string {
 		return i.Meta
 	}
 	m := maps.Clone(i.Meta) // other readers share the map
-	delete(m, metaZone)
-	delete(m, metaVersion)
-	delete(m, metaWeight)
+	delete(m, MetaZone)
+	delete(m, MetaVersion)
+	delete(m, MetaWeight)
 	return m
 }
