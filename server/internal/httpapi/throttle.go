@@ -7,10 +7,12 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
 	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/retry"
@@ -22,40 +24,45 @@ import (
 const maxThrottleDelay = time.Second
 
 // Throttle is middleware that records requests as traffic and applies the rate limits.
+//
+// Both account for a request once, when it finishes. A request that waits, such as a long poll,
+// counts as finished when it is admitted. Otherwise it would use up a concurrency limit while it is
+// idle, and appear in the statistics minutes late.
 func (c *Limits) Throttle(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		looks := r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
 		r = withCaller(r)
 		x := &exchange{ResponseWriter: w, request: gateRequestOf(r),
 			from: traffic.CallerOf(r.Context()), waits: longpoll.Waits(r), code: http.StatusOK}
-		ticket, limited := c.admit(r, x)
+		ticket, refusal := c.admit(r, x)
 		x.begun = time.Now()
-		if ticket != nil && x.waits {
-			ticket.Done(x.begun, 0) // an idle long poll does not count as concurrent
-			ticket = nil
-		}
-		if ticket != nil {
-			defer func() { ticket.Done(time.Now(), x.bytes) }()
-		}
-		switch {
-		case looks:
-		case x.waits && limited == nil:
-			x.record(c.Requests.Sink)
-		default:
-			defer x.record(c.Requests.Sink)
-		}
-		if limited == nil {
-			next.ServeHTTP(x, r)
+		finish := sync.OnceFunc(func() {
+			if ticket != nil {
+				ticket.Done(time.Now(), x.bytes)
+			}
+			if !isConsoleRead(r) {
+				x.record(c.Requests.Sink)
+			}
+		})
+		defer finish()
+
+		if refusal != nil {
+			x.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(refusal.After.Seconds()))))
+			httpjson.Text(x, http.StatusTooManyRequests, fmt.Sprintf(
+				"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
+				printableName(refusal.Limit), refusal.After.Round(time.Millisecond)))
 			return
 		}
-		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(limited.After.Seconds()))))
-		w.Header().Set("Cache-Control", "no-store")
-		http.Error(x, fmt.Sprintf(
-			"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
-			printableName(limited.Limit),
-			limited.After.Round(time.Millisecond)),
-			http.StatusTooManyRequests)
+		if x.waits {
+			finish()
+		}
+		next.ServeHTTP(x, r)
 	})
+}
+
+// isConsoleRead reports whether r is one of the web console's polls, which would distort the
+// statistics that the console shows.
+func isConsoleRead(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
 }
 
 // keepsLease reports whether r changes a service instance, or renews or releases a lock. Like
