@@ -37,13 +37,13 @@ func Command(every time.Duration, name string, args ...string) Check {
 	return Check{Every: every, Probe: func(ctx context.Context) error {
 		stdout, stderr, err := runCommand(ctx, name, args)
 		firstLine, _, _ := strings.Cut(stdout, "\n")
-		var exit *exec.ExitError
+		exit, exited := errors.AsType[*exec.ExitError](err)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("check %s: killed: %w", name, ctxerr.Of(ctx))
-		case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(firstLine, "WARNING"):
+		case exited && exit.ExitCode() == 1 && strings.Contains(firstLine, "WARNING"):
 			err = ErrWarning
 		}
 		return fmt.Errorf("check %s: %w: %s", name, err, short(stdout+" "+stderr, maxExcerptBytes))

@@ -2,7 +2,9 @@ package discovery
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"maps"
 	"strconv"
 	"time"
 )
@@ -92,9 +94,7 @@ func curatorOf(i *Instance, host string, port int, service string, born time.Tim
 	var payload any
 	if i.Form == FormSpring {
 		meta := make(map[string]string, len(i.Meta)+1)
-		for name, value := range i.Meta {
-			meta[name] = value
-		}
+		maps.Copy(meta, i.Meta)
 		meta[metaStatus] = springStatus(i.State)
 		payload = &springPayload{springClass, i.ID, service, meta}
 		c.URISpec = &springURI
@@ -112,11 +112,7 @@ func curatorOf(i *Instance, host string, port int, service string, born time.Tim
 
 // applyTo copies the fields of a Curator registration to i.
 func (c *curator) applyTo(i *Instance) {
-	port := c.Port
-	if port == nil {
-		port = c.SSLPort
-	}
-	if !i.setEndpoint(c.Address, *port) {
+	if !i.setEndpoint(c.Address, *cmp.Or(c.Port, c.SSLPort)) {
 		return
 	}
 	i.Form = FormCurator

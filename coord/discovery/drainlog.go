@@ -27,9 +27,7 @@ func (r *Registration) warnIfDrained(ctx context.Context, log *slog.Logger) {
 		return
 	}
 
-	r.mu.Lock()
-	own := r.is
-	r.mu.Unlock()
+	own, _ := r.desired()
 	shown := s.apply(&own)
 	if shown == &own {
 		return

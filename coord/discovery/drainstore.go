@@ -108,23 +108,14 @@ func (st settingsStore) listInstances(ctx context.Context) (listing instanceList
 }
 
 func (st settingsStore) readListing(ctx context.Context) (instanceListing, error) {
-	// Eventual routes ignore Fresh, and report their staleness instead. The znode of a service
-	// without instances may have been deleted.
-	v, err := st.tier.Read(ctx, tiers.Query{Path: st.dir, Want: tiers.WantChildren, Fresh: true})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	ids, staleness, err := servicedir.ListInstances(ctx, st.tier, st.dir)
+	if err == nil && len(ids) == 0 {
+		ids, err = st.readLastResort(ctx)
+	}
+	if err != nil {
 		return instanceListing{}, err
 	}
-	if v.Staleness >= maxAge {
-		return instanceListing{}, fmt.Errorf("%w: the member last synchronized %v ago",
-			tiers.ErrStale, v.Staleness.Round(time.Second))
-	}
-	ids := v.Children
-	if len(ids) == 0 {
-		if ids, err = st.readLastResort(ctx); err != nil {
-			return instanceListing{}, err
-		}
-	}
-	listing := instanceListing{keys: make(map[string]bool, len(ids)), staleness: v.Staleness}
+	listing := instanceListing{keys: make(map[string]bool, len(ids)), staleness: staleness}
 	for _, id := range ids {
 		listing.keys[drainKey(id)] = true
 	}

@@ -33,9 +33,7 @@ func (r *Registration) probe(ctx context.Context, p *prober) {
 		case <-ctx.Done():
 			return
 		}
-		r.mu.Lock()
-		is := r.is
-		r.mu.Unlock()
+		is, _ := r.desired()
 		err := p.run(ctx, check.probeFor(&is), r.probeTimeout())
 		if ctx.Err() != nil {
 			return

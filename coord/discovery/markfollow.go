@@ -79,9 +79,7 @@ func (r *Registration) followRecordedDrain(ctx context.Context) error {
 		}
 		return nil
 	}
-	r.mu.Lock()
-	was, checked := r.is, r.found
-	r.mu.Unlock()
+	was, checked := r.desired()
 	if _, ok := s.drains[drainKey(was.ID)]; ok {
 		r.drain.recorded = true
 		return nil
@@ -122,9 +120,7 @@ func (r *Registration) adoptExternalMark(ctx context.Context, want *wanted, at *
 func (r *Registration) applyMark(found []byte) {
 	r.updating.Lock()
 	defer r.updating.Unlock()
-	r.mu.Lock()
-	was, checked := r.is, r.found
-	r.mu.Unlock()
+	was, checked := r.desired()
 	stored, ok := decode(was.ID, found)
 	if !ok || stored.Form != was.Form || !isMark(&was, &stored) {
 		return

@@ -69,9 +69,14 @@ func (l *leaf) load(n int) uint32 {
 }
 
 // get returns the instance with the given ID, or nil.
-func (p *pool) get(id string) *Instance {
-	if k, n, ok := find(p.leaves, id); ok {
-		return p.leaves[k].all[n]
+func (p *pool) get(id string) *Instance { return lookUp(p.leaves, id) }
+
+// get is like pool.get for the edited list.
+func (e *edit) get(id string) *Instance { return lookUp(e.leaves, id) }
+
+func lookUp(leaves []*leaf, id string) *Instance {
+	if k, n, ok := find(leaves, id); ok {
+		return leaves[k].all[n]
 	}
 	return nil
 }

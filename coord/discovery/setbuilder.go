@@ -327,11 +327,3 @@ func (b *setBuilder) next() *Set {
 	b.set = s
 	return s
 }
-
-// get returns the instance with that ID, or nil.
-func (e *edit) get(id string) *Instance {
-	if k, n, ok := find(e.leaves, id); ok {
-		return e.leaves[k].all[n]
-	}
-	return nil
-}

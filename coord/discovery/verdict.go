@@ -90,12 +90,10 @@ func (p *prober) run(ctx context.Context, probe func(context.Context) error,
 		return err
 	case <-ctx.Done():
 	}
-	late := time.NewTimer(returnTime)
-	defer late.Stop()
 	select {
 	case err := <-result:
 		return err
-	case <-late.C:
+	case <-time.After(returnTime):
 		p.hangs = result
 		return p.hanging()
 	}
@@ -112,11 +110,9 @@ func (p *prober) end() {
 	if p.hangs == nil {
 		return
 	}
-	late := time.NewTimer(closeTimeout)
-	defer late.Stop()
 	select {
 	case <-p.hangs:
-	case <-late.C: // the application's probe ignores its context and cannot be stopped
+	case <-time.After(closeTimeout): // the application's probe ignores its context and cannot be stopped
 	}
 }
 

@@ -80,7 +80,7 @@ func (e *entry) complete(r *tiers.Receipt, err error) {
 	e.ended = time.Now()
 	if err == nil {
 		e.zxid = r.Zxid
-	} else if unknown := (*tiers.UnknownOutcomeError)(nil); errors.As(err, &unknown) {
+	} else if unknown, ok := errors.AsType[*tiers.UnknownOutcomeError](err); ok {
 		e.writeID = unknown.Write
 	}
 	overall := resultOf(err)

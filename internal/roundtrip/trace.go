@@ -80,8 +80,7 @@ const (
 
 // rejectionOf classifies the error of the traced attempt.
 func (t *connectionTrace) rejectionOf(err error) rejection {
-	var op *net.OpError
-	switch isOp := errors.As(err, &op); {
+	switch op, isOp := errors.AsType[*net.OpError](err); {
 	case t.responded.Load():
 	case isOp && op.Op == "remote error":
 		return rejected

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,9 +65,7 @@ type Catalog struct {
 // Open returns a Catalog without waiting for the cluster; services are read on first use. The
 // caller must call Close. Open fails with strata.ErrBadArguments if cfg.Dir is not a valid path.
 func Open(cfg Config) (*Catalog, error) {
-	if cfg.Dir == "" {
-		cfg.Dir = defaultDir
-	}
+	cfg.Dir = cmp.Or(cfg.Dir, defaultDir)
 	if err := steps.CheckPath(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("catalog: Config.Dir: %w", err)
 	}

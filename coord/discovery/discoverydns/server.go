@@ -1,6 +1,7 @@
 package discoverydns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,9 +97,7 @@ var _ dns.Handler = (*Server)(nil)
 // server. The caller must call Close. New fails with strata.ErrBadArguments if the domain or a name
 // server's name is invalid.
 func New(cfg Config) (*Server, error) {
-	if cfg.Domain == "" {
-		cfg.Domain = defaultDomain
-	}
+	cfg.Domain = cmp.Or(cfg.Domain, defaultDomain)
 	domain := lower(dns.Fqdn(cfg.Domain))
 	if !isHost(domain) {
 		return nil, fmt.Errorf("dns: invalid domain %q: want a name such as %s: %w", cfg.Domain,
@@ -108,15 +107,9 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Rate == 0 {
-		cfg.Rate = defaultRate
-	}
-	if cfg.TTL == 0 {
-		cfg.TTL = defaultTTL
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Rate = cmp.Or(cfg.Rate, defaultRate)
+	cfg.TTL = cmp.Or(cfg.TTL, defaultTTL)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
 		cfg: cfg, domain: domain, ttl: uint32(max(cfg.TTL, 0) / time.Second),
 		servers: servers, rates: newRates(cfg.Rate), hosts: newHostCache(cfg.Logger),

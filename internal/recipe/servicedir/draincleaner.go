@@ -26,8 +26,6 @@ const (
 	// service a further serviceCost, so a pass checks at most 2,000 services.
 	passBudget  = 100_000
 	serviceCost = 50
-	// maxListingAge is the staleness from which a listing does not show that an instance is absent.
-	maxListingAge = 30 * time.Second
 )
 
 // DrainCleaner drops an [Expiring] drain once it has seen the instance absent for an hour. The
@@ -125,7 +123,7 @@ func (c *DrainCleaner) cleanService(ctx context.Context, name string) (cost int,
 	}
 
 	// List the instances after reading the settings, so that no drain is newer than the listing.
-	ids, err := c.listInstances(ctx, dir)
+	ids, _, err := ListInstances(ctx, c.Tier, dir)
 	if err != nil {
 		return cost, err
 	}
@@ -184,20 +182,6 @@ func (c *DrainCleaner) drop(
 			"by", clip.Text(d.By), "reason", clip.Text(d.Why))
 	}
 	return nil
-}
-
-// listInstances returns the IDs of the registered instances of the service at dir.
-func (c *DrainCleaner) listInstances(ctx context.Context, dir string) ([]string, error) {
-	// Eventual routes ignore Fresh, and report their staleness instead.
-	v, err := c.Tier.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren, Fresh: true})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-		return nil, err
-	}
-	if v.Staleness >= maxListingAge {
-		return nil, fmt.Errorf("%w: the member last synchronized %v ago", tiers.ErrStale,
-			v.Staleness.Round(time.Second))
-	}
-	return v.Children, nil
 }
 
 // storedSettings is the settings znode of one service. Its values stay encoded, so that a write

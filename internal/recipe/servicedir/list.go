@@ -3,6 +3,7 @@ package servicedir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -51,4 +52,22 @@ func nestedServices(ctx context.Context, t tiers.Tier, root, service string) (na
 		}
 	}
 	return names
+}
+
+// maxListingAge is the staleness from which a listing does not show that an instance is absent.
+const maxListingAge = 30 * time.Second
+
+// ListInstances returns the IDs of the registered instances of the service at dir, and how stale
+// they may be. The znode of a service without instances may have been deleted.
+func ListInstances(ctx context.Context, t tiers.Tier, dir string) ([]string, time.Duration, error) {
+	// Eventual routes ignore Fresh, and report their staleness instead.
+	v, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren, Fresh: true})
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return nil, 0, err
+	}
+	if v.Staleness >= maxListingAge {
+		return nil, 0, fmt.Errorf("%w: the member last synchronized %v ago", tiers.ErrStale,
+			v.Staleness.Round(time.Second))
+	}
+	return v.Children, v.Staleness, nil
 }
