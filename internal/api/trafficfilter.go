@@ -58,7 +58,7 @@ func (f *TrafficFilter) WantsLeft(l *traffic.Left) bool {
 }
 
 func (f *TrafficFilter) below(path string) bool {
-	return f.Path == "" || f.Path == "/" || path == f.Path || strings.HasPrefix(path, f.Path+"/")
+	return f.Path == "" || f.Path == "/" || tiers.AtOrBelow(path, f.Path)
 }
 
 func (f *TrafficFilter) from(client netip.AddrPort) bool {

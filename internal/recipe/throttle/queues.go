@@ -144,12 +144,9 @@ func (p *limitedTier) Drop(id tiers.SessionID) {
 	l.mu.Lock()
 	defer l.unlock()
 	for at, x := range l.of {
-		for id == 0 || id == at {
+		for (id == 0 || id == at) && len(x.steps) > 0 {
 			s := l.pop(at, x)
 			s.answer.Complete(failed(&s.txn, tiers.ErrSessionMoved))
-			if l.of[at] != x {
-				break
-			}
 		}
 	}
 }

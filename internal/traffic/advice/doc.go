@@ -2,5 +2,5 @@
 // recommends a fix for each. [Adviser] analyzes a recorded stream of requests, and [Live] analyzes
 // a running server.
 //
-// This is a low-level package that implements the advice in "strata top" and the console.
+// It implements the advice in "strata top" and the console.
 package advice

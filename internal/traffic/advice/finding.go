@@ -60,6 +60,8 @@ type Finding struct {
 	Last   time.Time `json:"last"`
 	What   string    `json:"what"`
 	Advice string    `json:"advice"`
+	// Member is the member that has detected the pattern. Only a report of all members sets it.
+	Member string `json:"member,omitempty"`
 }
 
 // Who identifies a client by its address and tag, either of which may be empty.

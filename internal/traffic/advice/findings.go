@@ -11,11 +11,11 @@ import (
 
 // Findings returns the inefficient access patterns that were detected, starting with those that
 // involve the most requests. The argument limits their number.
-func (a *Adviser) Findings(limit int) []Finding { return a.Since(time.Time{}, limit) }
+func (a *Adviser) Findings(limit int) []Finding { return a.since(time.Time{}, limit) }
 
-// Since is like [Adviser.Findings], but omits patterns that were last observed before the given
+// since is like [Adviser.Findings], but omits patterns that were last observed before the given
 // time.
-func (a *Adviser) Since(begin time.Time, limit int) []Finding {
+func (a *Adviser) since(begin time.Time, limit int) []Finding {
 	all := slices.Concat(a.readFindings(), a.clientFindings(), a.writeFindings(), a.sizeFindings())
 	all = slices.DeleteFunc(all, func(f finding) bool { return f.last.Before(begin) })
 	found := merge(all)

@@ -30,17 +30,14 @@ type Live struct {
 	partly  atomic.Int64 // Unix time in nanoseconds when sampling was last active, or 0
 	mu      sync.Mutex
 	adviser *Adviser // guarded by mu
-	// pending holds the requests that adviser has not seen yet. It is guarded by mu, and is a
-	// pointer so that Live stays comparable.
-	pending *batch.Buffer[traffic.Request]
+	// pending holds the requests that adviser has not seen yet. It is guarded by mu.
+	pending batch.Buffer[traffic.Request]
 }
 
 // Beside returns a [Live] that analyzes requests for inefficient access patterns, and also passes
 // them on to the sink s.
 func Beside(s traffic.Sink) *Live {
-	return &Live{
-		Sink: s, adviser: newAdviser(liveCapacity), pending: new(batch.Buffer[traffic.Request]),
-	}
+	return &Live{Sink: s, adviser: newAdviser(liveCapacity)}
 }
 
 // Record implements traffic.Sink.
@@ -86,5 +83,5 @@ func (l *Live) Findings(last time.Duration, limit int) []Finding {
 	if at := l.partly.Load(); at != 0 {
 		l.adviser.partly = time.Unix(0, at)
 	}
-	return l.adviser.Since(time.Now().Add(-max(last, minWindow)), limit)
+	return l.adviser.since(time.Now().Add(-max(last, minWindow)), limit)
 }

@@ -1,6 +1,7 @@
 package book
 
 import (
+	"iter"
 	"strconv"
 	"strings"
 	"sync"
@@ -90,7 +91,7 @@ func (b *Book) addClipped(r *traffic.Request) {
 			f.add(r)
 		}
 		if f != nil && r.Agent != "" && d != byAgent {
-			f.agents.add(r.Agent, int64(r.For))
+			f.Agents.add(r.Agent, int64(r.For))
 		}
 		return f
 	}
@@ -120,14 +121,14 @@ func (b *Book) AddEvent(e *traffic.Event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.extendPeriod(e.At)
-	b.all.events += int64(e.For)
+	b.all.Events += int64(e.For)
 	for prefix := range prefixes(clip.Prefix(e.Path)) {
 		if f := b.tables[byPath].rows[prefix]; f != nil {
-			f.events += int64(e.For)
+			f.Events += int64(e.For)
 		}
 	}
 	if f := b.tables[byClient].rows[e.Client.Addr().String()]; f != nil {
-		f.events += int64(e.For)
+		f.Events += int64(e.For)
 	}
 }
 
@@ -148,7 +149,7 @@ const firstLevel, lastLevel = 2, 6
 
 // prefixes yields the path prefixes under which a request for a znode is counted: /a/b and /a/b/c
 // for the znode /a/b/c. A path with fewer than firstLevel components is counted only under itself.
-func prefixes(path string) func(yield func(string) bool) {
+func prefixes(path string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if path == "/" {
 			yield(path)

@@ -1,5 +1,5 @@
 // Package book aggregates request counts, errors, bytes and latencies by operation, path, client,
-// session, identity, tag and agent. It is a low-level package that implements "strata top" and the
+// session, identity, tag and agent. It implements "strata top" and the
 // console's traffic view.
 //
 //	b := book.New()

@@ -15,7 +15,7 @@ func Merge(snapshots map[string]*Snapshot, at time.Time, rows int) *Report {
 	b := New()
 	members := newTable(capacity{counted: 8})
 	for _, member := range slices.Sorted(maps.Keys(snapshots)) {
-		s := &snapshots[member].data
+		s := snapshots[member]
 		if s.Total.Requests > 0 || s.Total.Events > 0 {
 			b.extendPeriod(at.Add(-s.FirstAge))
 			b.extendPeriod(at.Add(-s.LastAge))

@@ -36,11 +36,11 @@ type Recorder struct {
 	turn        atomic.Uint32 // selects the connections that are recorded in full
 	fullRecords atomic.Int64  // requests recorded in full during this turn
 	followers   atomic.Int32
-	totals      totals
 
 	mu     sync.Mutex // guards the fields below
 	levels []level    // ordered from the finest and most recent to the coarsest
 	all    map[*Follower]struct{}
+	totals totals
 	// rollUps counts the times that statistics have moved from one Book to another.
 	rollUps uint64
 	// pending holds the samples that levels does not include yet.
@@ -79,7 +79,7 @@ func (l *level) at(t time.Time) (place *slice, begin time.Time) {
 
 // NewRecorder returns an empty Recorder.
 func NewRecorder() *Recorder {
-	return &Recorder{all: make(map[*Follower]struct{}), levels: []level{
+	return &Recorder{all: make(map[*Follower]struct{}), totals: make(totals), levels: []level{
 		{2 * time.Second, 128, make([]slice, 6)},
 		{10 * time.Second, 128, make([]slice, 7)},
 		{2 * time.Minute, 128, make([]slice, 6)},

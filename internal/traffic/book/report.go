@@ -90,7 +90,7 @@ func (b *Book) Report(rows int) *Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return &Report{
-		From: b.from, To: b.to, Total: b.all.row("", b.all.requests),
+		From: b.from, To: b.to, Total: b.all.row("", b.all.Requests),
 		Operations: b.tables[byOp].top(rows),
 		Paths:      b.paths(rows),
 		Clients:    b.tables[byClient].top(rows),
@@ -103,19 +103,19 @@ func (b *Book) Report(rows int) *Report {
 
 func (f *rowStats) row(name string, requests int64) Row {
 	client := ""
-	if f.client.IsValid() {
-		client = f.client.String()
+	if f.Client.IsValid() {
+		client = f.Client.String()
 	}
 	var via *Via
-	if len(f.members) > 0 || len(f.agents.Top) > 0 {
-		via = &Via{busiestFirst(f.members), busiestFirst(f.agents.counts()), f.agents.More}
+	if len(f.members) > 0 || len(f.Agents.Top) > 0 {
+		via = &Via{busiestFirst(f.members), busiestFirst(f.Agents.counts()), f.Agents.More}
 	}
 	return Row{
-		Name: name, Client: client, Tag: f.tag, Requests: requests, Errors: f.errors,
-		Unanswered: f.unanswered, BytesIn: f.in, BytesOut: f.out, Largest: f.largest,
-		Watches: f.watches, Events: f.events, Held: f.held,
+		Name: name, Client: client, Tag: f.Tag, Requests: requests, Errors: f.Errors,
+		Unanswered: f.Unanswered, BytesIn: f.In, BytesOut: f.Out, Largest: f.Largest,
+		Watches: f.Watches, Events: f.Events, Held: f.Held,
 		P50: Millis(f.quantile(0.5)), P95: Millis(f.quantile(0.95)), P99: Millis(f.quantile(0.99)),
-		Max: Millis(f.longest), Via: via,
+		Max: Millis(f.Longest), Via: via,
 	}
 }
 
@@ -151,7 +151,7 @@ func (b *Book) paths(limit int) []Row {
 	for _, path := range t.ranked() {
 		if strings.Count(path, "/") <= firstLevel {
 			keys = append(keys, path)
-		} else if float64(t.count(path)) >= heavy*float64(b.all.requests) {
+		} else if float64(t.count(path)) >= heavy*float64(b.all.Requests) {
 			keys, deep = append(keys, path), append(deep, path)
 		}
 	}

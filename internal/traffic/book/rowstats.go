@@ -11,20 +11,27 @@ import (
 
 // rowStats holds the statistics of the requests in one table row.
 type rowStats struct {
-	requests, errors, unanswered int64
-	in, out                      int64 // request and response bytes
-	watches, events              int64
-	held                         int64 // requests delayed by a rate limit
-	longest                      time.Duration
-	largest                      int // size of the largest request or response, in bytes
-	took                         *ddsketch.DDSketch
-
-	// client and tag identify the owner of a session. They are set only in session rows.
-	client netip.Addr
-	tag    string
-
-	agents  agentShares
+	counters
+	took    *ddsketch.DDSketch
 	members map[string]int64 // requests by member; set only by Merge
+}
+
+// counters is the part of rowStats that a Snapshot contains as it is.
+type counters struct {
+	Requests   int64         `json:"n,omitempty"`
+	Errors     int64         `json:"errors,omitempty"`
+	Unanswered int64         `json:"unanswered,omitempty"`
+	In         int64         `json:"in,omitempty"`  // request bytes
+	Out        int64         `json:"out,omitempty"` // response bytes
+	Watches    int64         `json:"watches,omitempty"`
+	Events     int64         `json:"events,omitempty"`
+	Held       int64         `json:"held,omitempty"` // requests delayed by a rate limit
+	Longest    time.Duration `json:"longest,omitempty"`
+	Largest    int           `json:"largest,omitempty"` // request or response, in bytes
+	// Client and Tag identify the owner of a session. They are set only in session rows.
+	Client netip.Addr  `json:"client,omitzero"`
+	Tag    string      `json:"tag,omitempty"`
+	Agents agentShares `json:"agents,omitzero"`
 }
 
 const (
@@ -43,52 +50,52 @@ func newRowStats() *rowStats {
 
 func (f *rowStats) add(r *traffic.Request) {
 	n := int64(r.For)
-	f.requests += n
-	f.in += n * int64(r.In)
-	f.out += n * int64(r.Out)
-	f.largest = max(f.largest, r.In, r.Out)
+	f.Requests += n
+	f.In += n * int64(r.In)
+	f.Out += n * int64(r.Out)
+	f.Largest = max(f.Largest, r.In, r.Out)
 	if r.Error != "" {
-		f.errors += n
+		f.Errors += n
 	}
 	if r.Watch {
-		f.watches += n
+		f.Watches += n
 	}
 	if r.Held > 0 {
-		f.held += n
+		f.Held += n
 	}
 	if !r.Answered() {
-		f.unanswered += n
+		f.Unanswered += n
 		return
 	}
-	f.longest = max(f.longest, r.Took)
+	f.Longest = max(f.Longest, r.Took)
 	// AddWithCount fails only for invalid values such as NaN.
 	_ = f.took.AddWithCount(r.Took.Seconds(), float64(n))
 }
 
 // merge adds the statistics of o to f.
 func (f *rowStats) merge(o *rowStats) {
-	f.requests += o.requests
-	f.errors += o.errors
-	f.unanswered += o.unanswered
-	f.in += o.in
-	f.out += o.out
-	f.watches += o.watches
-	f.events += o.events
-	f.held += o.held
-	f.longest = max(f.longest, o.longest)
-	f.largest = max(f.largest, o.largest)
+	f.Requests += o.Requests
+	f.Errors += o.Errors
+	f.Unanswered += o.Unanswered
+	f.In += o.In
+	f.Out += o.Out
+	f.Watches += o.Watches
+	f.Events += o.Events
+	f.Held += o.Held
+	f.Longest = max(f.Longest, o.Longest)
+	f.Largest = max(f.Largest, o.Largest)
 	_ = f.took.MergeWith(o.took) // fails only if the sketches differ in accuracy
-	f.setOwner(o.client, o.tag)
-	f.agents.merge(&o.agents)
+	f.setOwner(o.Client, o.Tag)
+	f.Agents.merge(&o.Agents)
 }
 
 // setOwner records the client address and tag of a session, ignoring empty values.
 func (f *rowStats) setOwner(client netip.Addr, tag string) {
 	if client.IsValid() {
-		f.client = client
+		f.Client = client
 	}
 	if tag != "" {
-		f.tag = tag
+		f.Tag = tag
 	}
 }
 
@@ -98,5 +105,5 @@ func (f *rowStats) quantile(share float64) time.Duration {
 	if err != nil { // no request received a response
 		return 0
 	}
-	return min(time.Duration(s*float64(time.Second)), f.longest)
+	return min(time.Duration(s*float64(time.Second)), f.Longest)
 }

@@ -69,8 +69,8 @@ func (t *table) evict(key string) bool {
 	}
 	victim, requests := "", int64(0)
 	for k, f := range t.rows {
-		if victim == "" || f.requests < requests {
-			victim, requests = k, f.requests
+		if victim == "" || f.Requests < requests {
+			victim, requests = k, f.Requests
 		}
 	}
 	if n, err := t.counts.GetLowerBound(key); err != nil || n <= requests {
@@ -86,7 +86,7 @@ func (t *table) count(key string) int64 {
 	if err != nil {
 		return 0
 	}
-	return max(n, t.rows[key].requests)
+	return max(n, t.rows[key].Requests)
 }
 
 // merge adds the request counts and rows of the table o to t, and keeps the busiest rows that fit.

@@ -1,7 +1,6 @@
 package book
 
 import (
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/traffic"
@@ -9,7 +8,7 @@ import (
 
 // Total holds the cumulative counters of one operation since the Recorder was created.
 type Total struct {
-	Requests, Errors  int64
+	Errors            int64
 	BytesIn, BytesOut int64
 	Answered          int64
 	Took              time.Duration // total latency of the answered requests
@@ -36,30 +35,17 @@ const (
 )
 
 // totals holds the cumulative counters of all operations.
-type totals struct {
-	mu  sync.Mutex
-	ops map[string]*Total // guarded by mu
-}
+type totals map[string]*Total
 
-func (t *totals) add(r *traffic.Request) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	x := t.ops[r.Op]
-	if x == nil {
-		op := r.Op
-		if len(t.ops) >= maxOps {
-			op = otherOps
-		}
-		if x = t.ops[op]; x == nil {
-			if t.ops == nil {
-				t.ops = make(map[string]*Total)
-			}
-			x = new(Total)
-			t.ops[op] = x
-		}
+func (t totals) add(r *traffic.Request) {
+	op := r.Op
+	if t[op] == nil && len(t) >= maxOps {
+		op = otherOps
 	}
-	n := int64(r.For)
-	x.Requests += n
+	if t[op] == nil {
+		t[op] = new(Total)
+	}
+	x, n := t[op], int64(r.For)
 	x.BytesIn += n * int64(r.In)
 	x.BytesOut += n * int64(r.Out)
 	if r.Error != "" {
@@ -77,10 +63,10 @@ func (t *totals) add(r *traffic.Request) {
 
 // Totals returns a copy of the cumulative counters, keyed by operation.
 func (r *Recorder) Totals() map[string]Total {
-	r.totals.mu.Lock()
-	defer r.totals.mu.Unlock()
-	all := make(map[string]Total, len(r.totals.ops))
-	for op, t := range r.totals.ops {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make(map[string]Total, len(r.totals))
+	for op, t := range r.totals {
 		all[op] = *t
 	}
 	return all

@@ -208,7 +208,7 @@ func FuzzDialog(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, up, down []byte, begins bool) {
 		x := &parsed{}
 		cfg := x.config()
-		c := &connection{cfg: &cfg, stats: &x.stats, wanted: true}
+		c := &connection{stats: &x.stats, wanted: true}
 		c.callbacks = &cfg
 		if begins {
 			c.up.begin()

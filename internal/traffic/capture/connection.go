@@ -23,7 +23,7 @@ func (f *factory) New(
 	network, transport gopacket.Flow, tcp *layers.TCP, _ reassembly.AssemblerContext,
 ) reassembly.Stream {
 	from, to := addr(network.Src(), transport.Src()), addr(network.Dst(), transport.Dst())
-	c := &connection{cfg: f.cfg, stats: f.stats, toServer: reassembly.TCPDirClientToServer}
+	c := &connection{stats: f.stats, toServer: reassembly.TCPDirClientToServer}
 	c.client, c.callbacks = from, f.cfg
 	// The first captured packet may have been sent by the server.
 	if slices.Contains(f.cfg.Ports, from.Port()) && !slices.Contains(f.cfg.Ports, to.Port()) ||
@@ -45,7 +45,6 @@ func addr(ip, port gopacket.Endpoint) netip.AddrPort {
 
 // connection is a captured TCP connection that may carry the ZooKeeper protocol.
 type connection struct {
-	cfg      *Config
 	stats    *Stats
 	toServer reassembly.TCPFlowDirection
 	wanted   bool // one end uses a configured server port

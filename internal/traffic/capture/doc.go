@@ -1,6 +1,5 @@
 // Package capture decodes ZooKeeper requests from captured packets. It works passively with any
-// ZooKeeper-compatible server and client. It is a low-level package that implements packet analysis
-// for the strata command.
+// ZooKeeper-compatible server and client. It implements "strata traffic --pcap".
 //
 //	b := book.New()
 //	stats, err := capture.Read(ctx, file, capture.Config{Request: b.Add})

@@ -1,6 +1,6 @@
-// Package gate enforces rate limits within one process by delaying requests. It is a low-level
-// package: applications manage limits with package coord/limits, which stores them in the cluster
-// and applies them to the [Gate] of each member and agent.
+// Package gate enforces rate limits within one process by delaying requests. Package limits stores
+// them in the cluster, and package throttle loads them into the [Gate] of each member and
+// agent.
 //
 //	g := gate.New()
 //	err := g.Set([]traffic.Limit{{Client: "10.0.0.7", Rate: 100}})

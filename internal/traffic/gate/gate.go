@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -290,14 +291,7 @@ func (t *Ticket) Try(now time.Time) bool {
 func (t *Ticket) Wait(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, t.late)
 	defer cancel()
-	if d := time.Until(t.due); d > 0 {
-		timer := time.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-	}
+	_ = retry.Sleep(ctx, time.Until(t.due)) // once ctx is done, nothing below blocks
 	for _, p := range t.slots[t.acquired:] {
 		if !p.TryAcquire(1) {
 			t.by = p.by

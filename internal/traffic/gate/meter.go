@@ -1,9 +1,9 @@
 package gate
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -48,15 +49,13 @@ func (g *Gate) newMeter(l *traffic.Limit) *meter {
 	if l.Rate > 0 {
 		m.rate = rate.NewLimiter(rate.Limit(l.Rate), max(1, int(l.Rate*burst)))
 	}
-	room := l.Concurrent
+	concurrent := l.Concurrent
 	if l.Bytes > 0 {
 		m.bytes = rate.NewLimiter(rate.Limit(l.Bytes), max(1, int(float64(l.Bytes)*burst)))
-		if room == 0 {
-			room = byteLimitConcurrency
-		}
+		concurrent = cmp.Or(concurrent, byteLimitConcurrency)
 	}
-	if room > 0 {
-		m.inFlight = semaphore.NewWeighted(int64(room))
+	if concurrent > 0 {
+		m.inFlight = semaphore.NewWeighted(int64(concurrent))
 	}
 	m.op, _ = jute.OpcodeOf(l.Op)
 	m.clients = clientsOf(l, g.sharedAddress)
@@ -131,10 +130,7 @@ func (m *meter) appliesTo(r *Request, now time.Time) bool {
 
 // touches reports whether any path of the request is top or a descendant of top.
 func (r *Request) touches(top string) bool {
-	matches := func(path string) bool {
-		rest, ok := strings.CutPrefix(path, top)
-		return ok && (rest == "" || rest[0] == '/')
-	}
+	matches := func(path string) bool { return tiers.AtOrBelow(path, top) }
 	if r.Multi != nil {
 		return slices.ContainsFunc(r.Multi.Paths, matches)
 	}

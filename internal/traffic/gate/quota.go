@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // Census is a function that a server provides to count its clients' sessions and watches. It counts
@@ -109,13 +111,9 @@ func (s *quota) TryAcquire(int64) bool {
 
 // Acquire implements slotPool.
 func (s *quota) Acquire(ctx context.Context, n int64) error {
-	again := time.NewTicker(quotaPollInterval)
-	defer again.Stop()
 	for !s.TryAcquire(n) {
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, quotaPollInterval); err != nil {
+			return err
 		}
 	}
 	return nil

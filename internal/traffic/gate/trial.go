@@ -2,7 +2,6 @@ package gate
 
 import (
 	"cmp"
-	"container/heap"
 	"slices"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // reports which clients it would have throttled. It is not safe for concurrent use.
 type Trial struct {
 	meter    *meter
-	inFlight completionHeap
+	inFlight []time.Time // when the admitted requests complete, earliest first
 	all      map[Asker]*Victim
 }
 
@@ -37,6 +36,8 @@ type Victim struct {
 	Asker
 	Requests int64 `json:"requests"`
 	Held     int64 `json:"held"` // requests that would have been throttled
+	// Member is the member that has evaluated the requests. Only a report of all members sets it.
+	Member string `json:"member,omitempty"`
 }
 
 // Trial starts a dry run of the rate limit l, which need not be in force. It returns an error if l
@@ -88,7 +89,7 @@ func (t *Trial) wouldThrottle(x *traffic.Request) bool {
 		return m.sessions.exceeds()
 	}
 	for len(t.inFlight) > 0 && !t.inFlight[0].After(x.At) {
-		heap.Pop(&t.inFlight)
+		t.inFlight = t.inFlight[1:]
 	}
 	if n := m.limit.Concurrent; n > 0 && len(t.inFlight) >= n ||
 		m.bytes != nil && m.bytes.TokensAt(x.At) < 0 ||
@@ -100,7 +101,9 @@ func (t *Trial) wouldThrottle(x *traffic.Request) bool {
 		charge(m.bytes, x.At, x.In+x.Out)
 	}
 	if m.limit.Concurrent > 0 && x.Took > 0 {
-		heap.Push(&t.inFlight, x.At.Add(x.Took))
+		end := x.At.Add(x.Took)
+		i, _ := slices.BinarySearchFunc(t.inFlight, end, time.Time.Compare)
+		t.inFlight = slices.Insert(t.inFlight, i, end)
 	}
 	return false
 }
@@ -116,22 +119,4 @@ func (t *Trial) Victims() []Victim {
 			cmp.Compare(a.Client, b.Client), cmp.Compare(a.Session, b.Session))
 	})
 	return all
-}
-
-// completionHeap is a min-heap of the times at which requests completed.
-type completionHeap []time.Time
-
-func (e completionHeap) Len() int           { return len(e) }
-func (e completionHeap) Less(i, j int) bool { return e[i].Before(e[j]) }
-func (e completionHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-
-// Push implements heap.Interface.
-func (e *completionHeap) Push(x any) { *e = append(*e, x.(time.Time)) }
-
-// Pop implements heap.Interface.
-func (e *completionHeap) Pop() any {
-	last := len(*e) - 1
-	x := (*e)[last]
-	*e = (*e)[:last]
-	return x
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -34,18 +35,6 @@ func (c *Limits) Connect(queries *clusterquery.Service) {
 	clusterquery.Handle(queries, trialQuery, c.replyTrial)
 }
 
-// clusterLimitList is the response of GET /v1/limits/cluster.
-type clusterLimitList struct {
-	Limits   []clusterLimitRecord  `json:"limits"`
-	Coverage clusterquery.Coverage `json:"coverage"`
-}
-
-// clusterLimitRecord is a limit with its statistics at this process, and at the members.
-type clusterLimitRecord struct {
-	limitRecord
-	Cluster api.ClusterLimitUsage `json:"cluster"`
-}
-
 func (c *Limits) replyUsage(
 	context.Context, []tiers.Identity, struct{},
 ) (map[string]api.LimitUsage, error) {
@@ -58,12 +47,11 @@ func (c *Limits) replyUsage(
 }
 
 // listCluster lists the limits that this process knows, with their statistics at all members.
-func (c *Limits) listCluster(r *http.Request) (clusterLimitList, error) {
+func (c *Limits) listCluster(r *http.Request) (trafficjson.LimitList, error) {
 	result, err := askMembers(r, c.queries, usageQuery, struct{}{}, 0)
 	if err != nil {
-		return clusterLimitList{}, err
+		return trafficjson.LimitList{}, err
 	}
-	all := clusterLimitList{Limits: []clusterLimitRecord{}, Coverage: result.Coverage}
 	list := c.list()
 	for i := range list {
 		members := []api.MemberLimitUsage{}
@@ -72,9 +60,9 @@ func (c *Limits) listCluster(r *http.Request) (clusterLimitList, error) {
 				members = append(members, api.MemberLimitUsage{Member: reply.Member, LimitUsage: usage})
 			}
 		}
-		all.Limits = append(all.Limits, clusterLimitRecord{list[i], sumUsage(members)})
+		list[i].Cluster = new(sumUsage(members))
 	}
-	return all, nil
+	return trafficjson.LimitList{Limits: list, Coverage: result.Coverage}, nil
 }
 
 // sumUsage combines the statistics of a limit at several members.
@@ -95,35 +83,15 @@ func sumUsage(members []api.MemberLimitUsage) api.ClusterLimitUsage {
 }
 
 type trialReply struct {
-	trialRecord
-	Omitted       int  `json:"omitted,omitempty"`        // clients that did not fit
+	trafficjson.Trial
 	ListenersOnly bool `json:"listeners_only,omitempty"` // see Traffic.ListenersOnly
-}
-
-// clusterTrialRecord is the response of GET /v1/limits/cluster/trial. Each member evaluates the
-// limit separately, as it would enforce it.
-type clusterTrialRecord struct {
-	Limit   traffic.Limit  `json:"limit"`
-	Seconds float64        `json:"seconds"`
-	Clients []memberVictim `json:"clients"` // most throttled first
-	Dropped int64          `json:"dropped,omitempty"`
-	// Omitted counts the least throttled entries that were left out of Clients.
-	Omitted  int                   `json:"omitted,omitempty"`
-	Coverage clusterquery.Coverage `json:"coverage"`
-	Notes    []string              `json:"notes,omitempty"`
-}
-
-// memberVictim describes how a rate limit would have affected one client at one member.
-type memberVictim struct {
-	gate.Victim
-	Member string `json:"member,omitempty"`
 }
 
 func (c *Limits) replyTrial(
 	ctx context.Context, _ []tiers.Identity, args trialArgs,
 ) (reply trialReply, err error) {
 	onlyAgents := c.Requests.forwarded.separate.Load() != nil && !clusterquery.IsLocal(ctx)
-	reply.trialRecord, err = c.try(ctx, args, func(r *traffic.Request) bool {
+	reply.Trial, err = c.try(ctx, args, func(r *traffic.Request) bool {
 		return !onlyAgents || r.Agent != ""
 	})
 	reply.ListenersOnly = c.Requests.ListenersOnly.Load()
@@ -140,29 +108,30 @@ func (c *Limits) replyTrial(
 }
 
 // tryCluster performs a dry run of a rate limit on all members at the same time.
-func (c *Limits) tryCluster(r *http.Request) (clusterTrialRecord, error) {
+func (c *Limits) tryCluster(r *http.Request) (trafficjson.Trial, error) {
 	args, err := parseTrial(r.URL.Query())
 	if err != nil {
-		return clusterTrialRecord{}, err
+		return trafficjson.Trial{}, err
 	}
 	result, err := askMembers(r, c.queries, trialQuery, args, args.During)
 	if err != nil {
-		return clusterTrialRecord{}, err
+		return trafficjson.Trial{}, err
 	}
-	all := clusterTrialRecord{Limit: args.Limit, Clients: []memberVictim{}, Coverage: result.Coverage}
+	all := trafficjson.Trial{Limit: args.Limit, Clients: []gate.Victim{}, Coverage: result.Coverage}
 	for i := range result.Replies {
 		member, reply := result.Replies[i].Member, &result.Replies[i].Value
 		all.Seconds = max(all.Seconds, reply.Seconds)
 		all.Dropped += reply.Dropped
 		all.Omitted += reply.Omitted
 		for _, v := range reply.Clients {
-			all.Clients = append(all.Clients, memberVictim{v, member})
+			v.Member = member
+			all.Clients = append(all.Clients, v)
 		}
 		if reply.ListenersOnly {
 			all.Notes = append(all.Notes, listenersOnlyNote(member))
 		}
 	}
-	slices.SortStableFunc(all.Clients, func(a, b memberVictim) int {
+	slices.SortStableFunc(all.Clients, func(a, b gate.Victim) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(b.Requests, a.Requests))
 	})
 	if extra := len(all.Clients) - maxTrialClients; extra > 0 {

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -37,28 +37,10 @@ type trafficReply struct {
 	Now      time.Time        `json:"now"` // by the member's clock, like the times in Advice
 	Snapshot *book.Snapshot   `json:"snapshot"`
 	Advice   []advice.Finding `json:"advice"`
-	// AgentClients is like clusterTrafficReport.AgentClients, for the requests of this member.
+	// AgentClients is like trafficjson.Report.AgentClients, for the requests of this member.
 	AgentClients map[string]string `json:"agent_clients,omitempty"`
 	// ListenersOnly is set if the member does not record agents; see Traffic.ListenersOnly.
 	ListenersOnly bool `json:"listeners_only,omitempty"`
-}
-
-// clusterTrafficReport is the response of GET /v1/traffic/cluster.
-type clusterTrafficReport struct {
-	*book.Report
-	At       time.Time             `json:"at"`
-	Advice   []memberFinding       `json:"advice"` // most expensive first
-	Coverage clusterquery.Coverage `json:"coverage"`
-	Notes    []string              `json:"notes,omitempty"` // describe requests that are not counted
-	// AgentClients has the addresses that agents have reported for their clients, by session ID. It
-	// covers the busiest sessions and those in Advice, unless they have ended.
-	AgentClients map[string]string `json:"agent_clients,omitempty"`
-}
-
-// memberFinding is an inefficient access pattern that one member has detected.
-type memberFinding struct {
-	advice.Finding
-	Member string `json:"member,omitempty"`
 }
 
 // forwardedSink passes requests on to another sink, and can also record those that agents have
@@ -152,19 +134,18 @@ func (s *Traffic) agentClients(rows []book.Row, found []advice.Finding) map[stri
 }
 
 // clusterReport serves /v1/traffic/cluster.
-func (s *Traffic) clusterReport(w http.ResponseWriter, r *http.Request) (err error) {
-	var args trafficArgs
-	if args.Last, args.Rows, err = parseReportQuery(r.URL.Query(), 0); err != nil {
-		return err
+func (s *Traffic) clusterReport(r *http.Request) (*trafficjson.Report, error) {
+	args, err := parseReportQuery(r.URL.Query(), 0)
+	if err != nil {
+		return nil, err
 	}
 	at := time.Now()
 	result, err := askMembers(r, s.queries, trafficQuery, args, 0)
 	if err != nil {
-		httpjson.Error(w, err)
-		return nil
+		return nil, err
 	}
-	report := clusterTrafficReport{
-		At: at, Advice: []memberFinding{}, Coverage: result.Coverage,
+	report := trafficjson.Report{
+		At: at, Advice: []advice.Finding{}, Coverage: result.Coverage,
 		AgentClients: make(map[string]string),
 	}
 	snapshots := make(map[string]*book.Snapshot)
@@ -173,7 +154,8 @@ func (s *Traffic) clusterReport(w http.ResponseWriter, r *http.Request) (err err
 		maps.Copy(report.AgentClients, reply.Value.AgentClients)
 		for _, f := range reply.Value.Advice {
 			f.Last = at.Add(f.Last.Sub(reply.Value.Now))
-			report.Advice = append(report.Advice, memberFinding{f, reply.Member})
+			f.Member = reply.Member
+			report.Advice = append(report.Advice, f)
 		}
 		if reply.Value.ListenersOnly {
 			report.Notes = append(report.Notes, listenersOnlyNote(reply.Member))
@@ -183,12 +165,11 @@ func (s *Traffic) clusterReport(w http.ResponseWriter, r *http.Request) (err err
 	if result.Coverage.Scope == clusterquery.ScopeCluster {
 		report.Notes = append(report.Notes, "Reads that an agent serves from its cache do not load the members, and appear only in that agent's own report.")
 	}
-	slices.SortStableFunc(report.Advice, func(a, b memberFinding) int {
+	slices.SortStableFunc(report.Advice, func(a, b advice.Finding) int {
 		return cmp.Compare(b.Requests, a.Requests)
 	})
 	report.Advice = report.Advice[:min(len(report.Advice), max(args.Rows, minAdvice))]
-	httpjson.Write(w, report)
-	return nil
+	return &report, nil
 }
 
 // listenersOnlyNote explains Traffic.ListenersOnly for a member, or for this server if member is "".

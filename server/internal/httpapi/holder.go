@@ -134,7 +134,8 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 	l := &httpLock{path: path, tier: asCaller(r, b.node).Tier(), sessions: b.sessions}
 	switch r.Method {
 	case http.MethodPost:
-		if err := startErr(b.node); err != nil {
+		// Package lock would wait for the start, although the client can use another server.
+		if err := startErr(apptier.EntryOf(b.node.Tier())); err != nil {
 			return err
 		}
 		return l.serveAcquire(ctx, w, r, value)
@@ -144,10 +145,8 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 	return l.serveHolder(ctx, w)
 }
 
-// startErr returns an error while node is starting. Package lock would wait, although the client can
-// use another server.
-func startErr(node tiers.Provider) error {
-	e := apptier.EntryOf(node.Tier())
+// startErr returns an error while the node of e, which may be nil, is starting.
+func startErr(e *apptier.Entry) error {
 	if e == nil || e.Startup == nil || e.Startup.Started() {
 		return nil
 	}

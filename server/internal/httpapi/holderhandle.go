@@ -56,8 +56,8 @@ func (h lockHandle) grant(token int64) lockGrant {
 	}
 }
 
-var errBadHandle = httpjson.WithStatus(http.StatusBadRequest,
-	errors.New("the header Strata-Handle must contain the handle that POST returned for this path"))
+var errBadHandle = httpjson.BadRequest(
+	"the header Strata-Handle must contain the handle that POST returned for this path")
 
 func parseLockHandle(text, path string) (lockHandle, error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
@@ -169,6 +169,6 @@ func (l *httpLock) readToken(ctx context.Context, h lockHandle) (int64, error) {
 }
 
 func (l *httpLock) lostError(reason string) error {
-	return httpjson.WithStatus(http.StatusGone,
-		fmt.Errorf("%s: %w, because %s: stop the work", l.path, lock.ErrLost, reason))
+	return httpjson.Errorf(http.StatusGone,
+		"%s: %w, because %s: stop the work", l.path, lock.ErrLost, reason)
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -17,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -74,12 +76,6 @@ func (c *Limits) Stop() {
 	c.work.Wait()
 }
 
-// limitRecord is an element of the response of GET /v1/limits.
-type limitRecord struct {
-	traffic.Limit
-	api.LimitUsage
-}
-
 // ServeHTTP serves /v1/limits. GET lists the limits, PUT sets the limit in the query, and DELETE
 // removes the limit with the same selector. GET /v1/limits/trial reports the clients that a limit
 // would throttle. The routes below /v1/limits/cluster report on all members.
@@ -102,20 +98,16 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			http.StatusNotFound)
 		return
 	}
-	if err != nil {
-		// Avoid status 404 here, which would make the CLI report that the server has no such
-		// endpoint.
-		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
-			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
-		return
-	}
-	httpjson.Write(w, response)
+	// Avoid status 404 here, which would make the CLI report that the server has no such endpoint.
+	httpjson.Respond(w, response, err,
+		httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
+		httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
 }
 
-func (c *Limits) list() []limitRecord {
-	all := []limitRecord{}
+func (c *Limits) list() []trafficjson.Limit {
+	all := []trafficjson.Limit{}
 	for _, x := range c.Gate.Counts(time.Now()) {
-		all = append(all, limitRecord{x.Limit, api.LimitUsage{
+		all = append(all, trafficjson.Limit{Limit: x.Limit, LimitUsage: api.LimitUsage{
 			Held: x.Held, HeldMS: x.HeldFor.Milliseconds(), Waiting: x.Waiting, Latest: x.Latest,
 			HasWatches: x.HasWatches, HasSessions: x.HasSessions,
 		}})
@@ -151,15 +143,6 @@ func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	return l, limits.Set(ctx, *t, l)
 }
 
-// trialRecord is the result of a dry run of a rate limit: the clients that it would have throttled.
-type trialRecord struct {
-	Limit   traffic.Limit `json:"limit"`
-	Seconds float64       `json:"seconds"`
-	Clients []gate.Victim `json:"clients"`
-	// Dropped counts the requests that arrived too fast to be evaluated.
-	Dropped int64 `json:"dropped,omitempty"`
-}
-
 // trialArgs describes a dry run of a rate limit.
 type trialArgs struct {
 	Limit  traffic.Limit `json:"limit"`
@@ -167,13 +150,11 @@ type trialArgs struct {
 }
 
 func parseTrial(q url.Values) (args trialArgs, err error) {
-	args.During = 10 * time.Second
-	if text := q.Get("during"); text != "" {
-		if args.During, err = confparse.ParseDuration(text); err != nil || args.During <= 0 ||
-			args.During > maxTrialDuration {
-			return args, fmt.Errorf("%w: during=%s: want a duration like 10s, up to %v",
-				tiers.ErrBadArguments, text, maxTrialDuration)
-		}
+	text := cmp.Or(q.Get("during"), "10s")
+	args.During, err = confparse.ParseDuration(text)
+	if err != nil || args.During <= 0 || args.During > maxTrialDuration {
+		return args, fmt.Errorf("%w: during=%s: want a duration like 10s, up to %v",
+			tiers.ErrBadArguments, text, maxTrialDuration)
 	}
 	if args.Limit, err = api.ParseLimit(q, time.Now()); err != nil {
 		return args, err
@@ -186,10 +167,10 @@ func parseTrial(q url.Values) (args trialArgs, err error) {
 	return args, nil
 }
 
-func (c *Limits) tryLocal(r *http.Request) (trialRecord, error) {
+func (c *Limits) tryLocal(r *http.Request) (trafficjson.Trial, error) {
 	args, err := parseTrial(r.URL.Query())
 	if err != nil {
-		return trialRecord{}, err
+		return trafficjson.Trial{}, err
 	}
 	return c.try(r.Context(), args, func(*traffic.Request) bool { return true })
 }
@@ -198,8 +179,8 @@ func (c *Limits) tryLocal(r *http.Request) (trialRecord, error) {
 // and reports the clients that the limit would have throttled.
 func (c *Limits) try(
 	ctx context.Context, args trialArgs, wants func(*traffic.Request) bool,
-) (trialRecord, error) {
-	a := trialRecord{Limit: args.Limit}
+) (trafficjson.Trial, error) {
+	a := trafficjson.Trial{Limit: args.Limit}
 	trial, err := c.Gate.Trial(a.Limit)
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -213,13 +194,12 @@ func (c *Limits) try(
 	}
 	f := c.Requests.Recorder.Follow(wants)
 	defer f.Close()
-	start, end := time.Now(), time.NewTimer(args.During)
-	defer end.Stop()
+	start, end := time.Now(), time.After(args.During)
 	for over := false; !over; {
 		select {
 		case x := <-f.C:
 			trial.Add(&x)
-		case <-end.C:
+		case <-end:
 			over = true
 		case <-ctx.Done():
 			return a, ctx.Err()

@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
@@ -22,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
@@ -143,10 +142,7 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 // checkCaughtUp returns an error until a member has caught up after its start. Its tree may be empty
 // until then, which would look like a cluster without locks.
 func checkCaughtUp(e *apptier.Entry, operation string) error {
-	if e.Startup.Started() {
-		return nil
-	}
-	if err := e.Startup.StartErr(tiers.Contract{ReplicatedZxids: true}, false); err != nil {
+	if err := startErr(e); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	return nil

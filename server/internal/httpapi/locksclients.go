@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -32,9 +33,7 @@ func (l *Locks) describeClaimants(ctx context.Context, list *api.LockList) {
 	for _, c := range claimants {
 		if s, found := known[c.Session]; found {
 			c.Description, c.Ending = s.Description, s.Ending
-			if s.Member != "" {
-				c.Member = s.Member
-			}
+			c.Member = cmp.Or(s.Member, c.Member)
 		}
 	}
 }

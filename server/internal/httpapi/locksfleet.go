@@ -45,11 +45,8 @@ func (l *Locks) Connect(
 func askVoter[Q, R any](
 	l *Locks, r *http.Request, kind clusterquery.Kind[Q, R], q Q,
 ) (reply R, ok bool) {
-	if l.queries == nil {
-		return reply, false
-	}
 	entry := l.Sessions.entry.Load()
-	if entry == nil || entry.Cluster == nil {
+	if l.queries == nil || entry == nil || entry.Cluster == nil {
 		return reply, false
 	}
 	conn, _ := entry.Conn.(*agentconn.Conn)

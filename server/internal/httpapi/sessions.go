@@ -53,24 +53,23 @@ func (s *Sessions) directory() sessioninfo.Directory {
 
 // ServeHTTP serves /v1/sessions. parseSessionQuery describes the parameters.
 func (s *Sessions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	list, err := s.search(r)
+	httpjson.Respond(w, list, err)
+}
+
+func (s *Sessions) search(r *http.Request) (api.SessionList, error) {
 	q, err := parseSessionQuery(r.URL.Query())
 	if err != nil {
-		httpjson.Error(w, err)
-		return
+		return api.SessionList{}, err
 	}
 	if s.entry.Load() == nil {
-		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, errNoCluster))
-		return
+		return api.SessionList{}, errNoCluster
 	}
 	list, err := s.list(r.Context(), admin.IdentitiesOf(r), q)
 	if err == nil && list.Coverage.Scope != clusterquery.ScopeCluster {
-		err = httpjson.WithStatus(http.StatusServiceUnavailable, errCannotList)
+		err = errCannotList
 	}
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.Write(w, list)
+	return list, err
 }
 
 // list returns the sessions of the cluster that match q. On an agent, it returns none.

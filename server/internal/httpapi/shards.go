@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/locksurvey"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -51,7 +49,7 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// Report a missing group as status 400, because clients take 404 to mean that the server
 		// lacks this endpoint.
 		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, shard.ErrMismatch) {
-			err = httpjson.WithStatus(http.StatusBadRequest, fmt.Errorf("not a shard group: %w", err))
+			err = httpjson.BadRequest("not a shard group: %w", err)
 		}
 		httpjson.Error(w, err)
 		return
@@ -67,8 +65,7 @@ func (s *Shards) isStale() bool { return s.Stale != nil && s.Stale() }
 func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
 	below := r.URL.Query().Get("below")
 	if below != "" && !tiers.ValidPath(below) {
-		httpjson.Error(w, fmt.Errorf("below=%q: %s: %w", below, pathcheck.Advice(below, "/locks/web"),
-			tiers.ErrBadArguments))
+		httpjson.Error(w, invalidPath("below", below, "/locks/web"))
 		return
 	}
 	stale := s.isStale()
@@ -90,7 +87,7 @@ func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
 func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	tree := s.tree.Load()
 	if tree == nil {
-		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, errNoCluster)
+		return nil, errNoCluster
 	}
 	if !tiers.ValidPath(path) {
 		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrBadArguments}

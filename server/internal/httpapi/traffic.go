@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/slowlog"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -63,59 +65,48 @@ func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	return s
 }
 
-// trafficReport is the response of GET /v1/traffic.
-type trafficReport struct {
-	*book.Report
-	At     time.Time        `json:"at"`
-	Advice []advice.Finding `json:"advice"` // most expensive first
-}
-
 // ServeHTTP serves /v1/traffic?last=1m&rows=10, a summary of this process; /v1/traffic/cluster, the
 // same for all members; and /v1/traffic/requests, a stream with one line of JSON per request.
 func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var err error
 	switch path := r.URL.Path; {
 	case path == "/v1/traffic":
-		err = s.report(w, r)
+		report, err := s.report(r)
+		httpjson.Respond(w, report, err)
 	case path == "/v1/traffic/cluster" && s.queries != nil:
-		err = s.clusterReport(w, r)
+		report, err := s.clusterReport(r)
+		httpjson.Respond(w, report, err)
 	case path == "/v1/traffic/requests":
-		err = s.stream(w, r)
+		httpjson.Handler(s.stream)(w, r)
 	default:
 		http.NotFound(w, r)
-		return
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
 	}
 }
 
-// report builds the traffic summary that the query selects. It returns an error if the query is
-// invalid.
-func (s *Traffic) report(w http.ResponseWriter, r *http.Request) error {
-	last, rows, err := parseReportQuery(r.URL.Query(), 1)
+// report builds the traffic summary that the query selects.
+func (s *Traffic) report(r *http.Request) (*trafficjson.Report, error) {
+	args, err := parseReportQuery(r.URL.Query(), 1)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	httpjson.Write(w, trafficReport{s.Recorder.Report(last, rows), time.Now(),
-		s.Advice.Findings(last, max(rows, minAdvice))})
-	return nil
+	return &trafficjson.Report{
+		Report: s.Recorder.Report(args.Last, args.Rows), At: time.Now(),
+		Advice: s.Advice.Findings(args.Last, max(args.Rows, minAdvice)),
+	}, nil
 }
 
 // parseReportQuery returns the period and the number of rows that q selects for a report.
-func parseReportQuery(q url.Values, minRows int) (last time.Duration, rows int, err error) {
-	last, rows = time.Minute, 10
-	if text := q.Get("last"); text != "" {
-		if last, err = confparse.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
-			return 0, 0, fmt.Errorf("last=%s: want a duration like 1m, up to %v", text, book.Longest)
-		}
+func parseReportQuery(q url.Values, minRows int) (args trafficArgs, err error) {
+	text := cmp.Or(q.Get("last"), "1m")
+	args.Last, err = confparse.ParseDuration(text)
+	if err != nil || args.Last <= 0 || args.Last > book.Longest {
+		return args, httpjson.BadRequest("last=%s: want a duration like 1m, up to %v", text, book.Longest)
 	}
-	if text := q.Get("rows"); text != "" {
-		if rows, err = strconv.Atoi(text); err != nil || rows < minRows || rows > maxTableRows {
-			return 0, 0, fmt.Errorf("rows=%s: want a number up to %d", text, maxTableRows)
-		}
+	text = cmp.Or(q.Get("rows"), "10")
+	args.Rows, err = strconv.Atoi(text)
+	if err != nil || args.Rows < minRows || args.Rows > maxTableRows {
+		return args, httpjson.BadRequest("rows=%s: want a number up to %d", text, maxTableRows)
 	}
-	return last, rows, nil
+	return args, nil
 }
 
 func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
@@ -125,11 +116,11 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 	if text := q.Get("slower"); text != "" {
 		var err error
 		if filter.Slower, err = confparse.ParseDuration(text); err != nil || filter.Slower < 0 {
-			return fmt.Errorf("slower=%s: want a duration like 10ms", text)
+			return httpjson.BadRequest("slower=%s: want a duration like 10ms", text)
 		}
 	}
 	if err := filter.Check(); err != nil {
-		return err
+		return httpjson.WithStatus(http.StatusBadRequest, err)
 	}
 
 	select {
@@ -137,16 +128,14 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 		defer func() { <-s.streams }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		http.Error(w, fmt.Sprintf("too many clients are streaming requests from this server (limit %d): retry later",
-			maxStreams),
-			http.StatusServiceUnavailable)
+		httpjson.Text(w, http.StatusServiceUnavailable,
+			fmt.Sprintf("too many clients are streaming requests from this server (limit %d): retry later", maxStreams))
 		return nil
 	}
 	f := s.Recorder.Follow(filter.Wants)
 	defer f.Close()
 
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	w.Header().Set("Cache-Control", "no-store")
+	httpjson.SetHeaders(w, "application/x-ndjson")
 	control := http.NewResponseController(w)
 	out, tick := json.NewEncoder(w), time.NewTicker(flushEvery)
 	defer tick.Stop()

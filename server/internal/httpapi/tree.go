@@ -71,43 +71,40 @@ type shownZnode struct {
 // ServeHTTP serves /v1/tree?path=PATH, with the caller's ACL identities. like=TEXT lists only the
 // children whose names contain TEXT; see childPage for paging. See find, remove and sendValue for
 // the other endpoints.
-func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) { httpjson.Handler(z.serve)(w, r) }
+
+func (z *Tree) serve(w http.ResponseWriter, r *http.Request) error {
 	tree := z.tree.Load()
 	if tree == nil {
-		httpjson.Error(w, errNoCluster)
-		return
+		return errNoCluster
 	}
 	if err := checkMetadataAccess(r); err != nil {
-		httpjson.Error(w, err)
-		return
+		return err
 	}
-	t := asCaller(r, *tree)
-	if r.URL.Path == "/v1/tree/value" {
-		if err := sendValue(w, r, t); err != nil {
-			httpjson.Error(w, err)
-		}
-		return
-	}
-	handle := showZnode
+	t, handle := asCaller(r, *tree), showZnode
 	switch {
+	case r.URL.Path == "/v1/tree/value":
+		return sendValue(w, r, t)
 	case r.Method == http.MethodDelete:
 		handle = z.remove
 	case r.URL.Path == "/v1/tree/find":
 		handle = z.find
 	}
-	found, err := handle(r, t)
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	httpjson.Write(w, found)
+	result, err := handle(r, t)
+	httpjson.Respond(w, result, err)
+	return nil
+}
+
+// invalidPath returns the error for a query parameter that is not a usable path.
+func invalidPath(parameter, path, example string) error {
+	return fmt.Errorf("%s=%q: %s: %w", parameter, path, pathcheck.Advice(path, example),
+		tiers.ErrBadArguments)
 }
 
 func showZnode(r *http.Request, t data.Tree) (any, error) {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
-		return nil, fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config"),
-			tiers.ErrBadArguments)
+		return nil, invalidPath("path", path, "/config")
 	}
 	names, err := data.Children(r.Context(), t, path)
 	if err != nil {

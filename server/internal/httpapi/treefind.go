@@ -1,9 +1,9 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -47,13 +46,9 @@ type findings struct {
 // recently changed first. values=true omits directories. Strata's internal znodes are skipped.
 func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
-	below := q.Get("below")
-	if below == "" {
-		below = "/"
-	}
+	below := cmp.Or(q.Get("below"), "/")
 	if !tiers.ValidPath(below) {
-		return nil, fmt.Errorf("below=%q: %s: %w", below, pathcheck.Advice(below, "/config"),
-			tiers.ErrBadArguments)
+		return nil, invalidPath("below", below, "/config")
 	}
 	z.searching.Lock() // a search occupies a CPU core
 	defer z.searching.Unlock()
@@ -132,10 +127,7 @@ func (s *search) isValue(path string, stat *tiers.Stat) bool {
 // rank sorts the search results by modification, and discards all but the most recently changed.
 func (s *search) rank() {
 	slices.SortFunc(s.Znodes, func(a, b foundZnode) int {
-		if c := b.Changed.Compare(a.Changed); c != 0 {
-			return c
-		}
-		return strings.Compare(a.Path, b.Path)
+		return cmp.Or(b.Changed.Compare(a.Changed), strings.Compare(a.Path, b.Path))
 	})
 	s.Znodes = s.Znodes[:min(len(s.Znodes), foundZnodes)]
 }

@@ -2,14 +2,12 @@ package httpapi
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
@@ -25,8 +23,7 @@ const maxValueReads = 10
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
-		return fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config"),
-			tiers.ErrBadArguments)
+		return invalidPath("path", path, "/config")
 	}
 	q := tiers.Query{Path: path, Want: tiers.WantData}
 	var err error

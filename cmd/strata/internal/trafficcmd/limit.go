@@ -2,7 +2,6 @@ package trafficcmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -21,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -94,12 +94,8 @@ func (c *limitCommand) register(cmd *cobra.Command) *pflag.FlagSet {
 	for _, f := range limitFields {
 		c.flags.String(f.name, "", f.usage)
 	}
-	c.registerOutput()
-	return c.flags
-}
-
-func (c *limitCommand) registerOutput() {
 	cli.OutputFlag(c.flags, &c.output)
+	return c.flags
 }
 
 // query encodes the flags as query parameters.
@@ -148,7 +144,8 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 	if c.scope.local {
 		return errors.New("--local requires --dry-run: a rate limit always applies to all members and agents")
 	}
-	if err := c.request(cmd.Context(), http.MethodPut, "/v1/limits", q, &l); err != nil {
+	err = endpoint{"/v1/limits", &l}.call(cmd.Context(), c.admin, http.MethodPut, q)
+	if err != nil {
 		return err
 	}
 	if c.output == "json" {
@@ -163,22 +160,12 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		maximumsText(&l), until))
 }
 
-func (c *limitCommand) request(
-	ctx context.Context, method, path string, q url.Values, into any,
-) error {
-	body, err := c.admin.Do(ctx, method, path, q, nil, nil)
-	if err != nil {
-		return err
-	}
-	return cli.DecodeResponse(body, path, into)
-}
-
 func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 	q.Set("during", c.during.String())
 	if cli.IsTerminal(cmd.ErrOrStderr()) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "sampling requests for %v\n", c.during)
 	}
-	var a trialRecord
+	var a trafficjson.Trial
 	err := c.scope.get(cmd.Context(), q, endpoint{"/v1/limits/cluster/trial", &a},
 		endpoint{"/v1/limits/trial", &a}, &a.Coverage)
 	if err != nil {
@@ -187,7 +174,7 @@ func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 	if a.Coverage.Scope == clusterquery.ScopeCluster || !isAgent(cmd.Context(), c.admin) {
 		a.AgentsNote = agentsNote(q)
 	}
-	forwarded := func(v memberVictim) bool { return v.Agent != "" }
+	forwarded := func(v gate.Victim) bool { return v.Agent != "" }
 	if q.Get("identity") != "" && slices.ContainsFunc(a.Clients, forwarded) {
 		a.Notes = append(a.Notes, identityNote)
 	}
@@ -248,12 +235,12 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 			if err := api.CheckLimitSelectors(q); err != nil {
 				return err
 			}
-			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
+			err := endpoint{"/v1/limits", &l}.call(cmd.Context(), c.admin, http.MethodDelete, q)
 			// A stored limit can have the identity as it was written, as the HTTP API keeps it.
 			written := c.flags.Lookup("identity").Value.String()
 			if err != nil && written != q.Get("identity") {
 				q.Set("identity", written)
-				err = c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
+				err = endpoint{"/v1/limits", &l}.call(cmd.Context(), c.admin, http.MethodDelete, q)
 			}
 			if err != nil {
 				return err

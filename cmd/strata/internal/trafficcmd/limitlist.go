@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -32,7 +33,7 @@ have those of the member or agent that --admin points to.`,
 	}
 	c.flags = cmd.Flags()
 	c.scope.register(c.flags, "")
-	c.registerOutput()
+	cli.OutputFlag(c.flags, &c.output)
 	return cmd
 }
 
@@ -40,7 +41,7 @@ func (c *limitCommand) list(cmd *cobra.Command, _ []string) error {
 	if err := cli.CheckOutput(c.output); err != nil {
 		return err
 	}
-	all := limitList{Limits: []limitRecord{}}
+	all := trafficjson.LimitList{Limits: []trafficjson.Limit{}}
 	err := c.scope.get(cmd.Context(), nil, endpoint{"/v1/limits/cluster", &all},
 		endpoint{"/v1/limits", &all.Limits}, &all.Coverage)
 	if err != nil {
@@ -57,7 +58,7 @@ func (c *limitCommand) list(cmd *cobra.Command, _ []string) error {
 	return cli.PrintJSON(cmd.OutOrStdout(), all.Limits)
 }
 
-func printLimits(w io.Writer, all *limitList) error {
+func printLimits(w io.Writer, all *trafficjson.LimitList) error {
 	if len(all.Limits) == 0 {
 		return cli.PrintText(w, "no rate limits are set\n")
 	}
@@ -67,7 +68,7 @@ func printLimits(w io.Writer, all *limitList) error {
 		l := &all.Limits[i]
 		usage := api.ClusterLimitUsage{LimitUsage: l.LimitUsage}
 		if l.Cluster != nil {
-			usage = l.Cluster.ClusterLimitUsage
+			usage = *l.Cluster
 		}
 		until, each := "", ""
 		if !l.Until.IsZero() {

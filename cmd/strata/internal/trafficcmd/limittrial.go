@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/traffic/gate"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 )
 
 // maxTrialRows is how many clients a dry run prints.
@@ -27,7 +28,7 @@ type throttledClient struct {
 
 // mergeByClient merges entries that differ only in their session and member, and sorts the most
 // throttled first.
-func mergeByClient(all []memberVictim) []throttledClient {
+func mergeByClient(all []gate.Victim) []throttledClient {
 	var out []throttledClient
 	seen := make(map[gate.Asker]bool) // a session that has moved appears at several members
 	places := make(map[gate.Asker]int)
@@ -73,7 +74,7 @@ func agentsNote(q url.Values) string {
 // clients, by their own identities.
 const identityNote = "A limit on an agent's own identity does not throttle the agent's ZooKeeper clients: select those with --session or --tag."
 
-func printTrial(w io.Writer, a *trialRecord) error {
+func printTrial(w io.Writer, a *trafficjson.Trial) error {
 	rows := [][]string{
 		{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG", "MEMBER", "AGENT"},
 	}

@@ -190,7 +190,7 @@ func busySessionText(r *book.Report, row *book.Row) string {
 // adviceText formats the detected inefficient access patterns. Given the current time, it adds when
 // each was last seen. The cure function, if not nil, supplies a suggested mitigation for each.
 func adviceText(
-	found []memberFinding, now time.Time, cure func(*advice.Finding) string,
+	found []advice.Finding, now time.Time, cure func(*advice.Finding) string,
 ) string {
 	if len(found) == 0 {
 		return ""
@@ -209,7 +209,7 @@ func adviceText(
 		}
 		b.WriteString("\n  " + found[i].Advice + "\n")
 		if cure != nil {
-			b.WriteString(cure(&found[i].Finding))
+			b.WriteString(cure(&found[i]))
 		}
 	}
 	return b.String()

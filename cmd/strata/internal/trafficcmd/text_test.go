@@ -32,8 +32,8 @@ func TestReportShowsSessionClientAndWhenAdviceWasLastSeen(t *testing.T) {
 	now := time.Now()
 	text := trafficText(&book.Report{Sessions: []book.Row{
 		{Name: "0x17", Client: "10.0.0.7", Tag: "shop\x1b"}}}, latencyNote) +
-		adviceText([]memberFinding{
-			{Finding: advice.Finding{What: "it polls", Last: now.Add(-3 * time.Minute)}},
+		adviceText([]advice.Finding{
+			{What: "it polls", Last: now.Add(-3 * time.Minute)},
 		}, now, nil)
 	for _, want := range []string{"0 watch events\n" + latencyNote, `0x17  10.0.0.7  ("shop\x1b")`,
 		"* it polls. Last seen 3m0s ago.\n"} {

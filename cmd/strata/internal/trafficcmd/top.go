@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 )
 
 // topCommand holds the flags of "strata top".
@@ -97,7 +98,7 @@ func (c *topCommand) run(cmd *cobra.Command, _ []string) error {
 // show prints one traffic report, preceded by the given terminal control sequence.
 func (c *topCommand) show(ctx context.Context, out io.Writer, before string) error {
 	query := url.Values{"last": {c.last.String()}, "rows": {strconv.Itoa(c.rows)}}
-	report := trafficReport{Report: new(book.Report)}
+	report := trafficjson.Report{Report: new(book.Report)}
 	err := c.scope.get(ctx, query, endpoint{"/v1/traffic/cluster", &report},
 		endpoint{"/v1/traffic", &report}, &report.Coverage)
 	if err != nil {

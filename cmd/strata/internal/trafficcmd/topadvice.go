@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -47,8 +48,8 @@ func busySession(r *book.Report) *book.Row {
 // and names an active limit instead if that already covers the client.
 type limitSuggester struct {
 	flags        *pflag.FlagSet // those of the report's command
-	active       []limitRecord
-	agentClients map[string]string // see trafficReport.AgentClients
+	active       []trafficjson.Limit
+	agentClients map[string]string // see trafficjson.Report.AgentClients
 
 	suggested []string // the names of the limits so far
 	explained bool     // the effect of a limit has been described

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/traffic/advice"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/traffic"
 )
 
 func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 	cmd := NewTop()
-	suggest := func(f *advice.Finding, active ...limitRecord) string {
+	suggest := func(f *advice.Finding, active ...trafficjson.Limit) string {
 		return (&limitSuggester{flags: cmd.Flags(), active: active}).forFinding(f)
 	}
 	if err := cmd.ParseFlags([]string{"--admin", "https://a:8080", "--last", "1h"}); err != nil {
@@ -50,7 +51,7 @@ func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 		}
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
-		active := []limitRecord{{Limit: traffic.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		active := []trafficjson.Limit{{Limit: traffic.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
 		if got := suggest(&f, active...); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
 			t.Errorf("suggestion for %+v under a limit = %q, want the active limit", x.who, got)
@@ -70,7 +71,7 @@ func TestTopSuggestsNoRateLimitIfExistingOneCoversClient(t *testing.T) {
 		{Session: "0x17", Rate: 5}:                   false,
 		{Path: "/app", Op: "write", Rate: 5}:         false,
 	} {
-		s := limitSuggester{flags: NewTop().Flags(), active: []limitRecord{{Limit: l}}}
+		s := limitSuggester{flags: NewTop().Flags(), active: []trafficjson.Limit{{Limit: l}}}
 		got := s.forFinding(&f)
 		if strings.Contains(got, "$ strata") == active {
 			t.Errorf("suggestion with the limit %s = %q, want a command: %v",

@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
 	"github.com/strata-coord/strata/internal/traffic/capture"
+	"github.com/strata-coord/strata/internal/traffic/trafficjson"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -138,12 +139,9 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 		return nil
 	}
 
-	report, found := all.Report(c.rows), []memberFinding{}
-	for _, f := range adviser.Findings(c.rows) {
-		found = append(found, memberFinding{Finding: f})
-	}
+	report, found := all.Report(c.rows), adviser.Findings(c.rows)
 	if c.output == "json" {
-		return cli.PrintJSON(out, trafficReport{Report: report, Advice: found})
+		return cli.PrintJSON(out, trafficjson.Report{Report: report, Advice: found})
 	}
 	return cli.PrintText(out, trafficText(report, "")+adviceText(found, time.Time{}, nil))
 }
