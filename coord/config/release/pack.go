@@ -27,8 +27,7 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 			continue
 		}
 		data, err := large.Stage(ctx, p.tier, large.Write{Path: s.Path, Value: s.Value,
-			Version: tiers.AnyVersion, ACL: s.ACL, Caller: p.As, Refused: refused,
-			SkipParents: true})
+			Version: tiers.AnyVersion, ACL: s.ACL, Caller: p.As, Refused: refused})
 		if err != nil {
 			return err
 		}

@@ -43,7 +43,7 @@ type idle struct {
 }
 
 // NewCollector returns a Collector for tree. capacity returns the cluster's memory budget in bytes,
-// or 0 if there is none. If it is nil, the Collector ignores drop requests.
+// or 0 if there is none.
 func NewCollector(tree Tree, capacity func() int64) *Collector {
 	return &Collector{Index: newIndex(tree), capacity: capacity, idle: make(map[string]idle)}
 }
@@ -77,9 +77,6 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 // applyRequest determines the versions that the drop request covers, and deletes a request that is
 // fulfilled. That takes two passes, because a new leader may not know the budget in its first.
 func (c *Collector) applyRequest(ctx context.Context) error {
-	if c.capacity == nil {
-		return nil
-	}
 	request, err := c.readRequest()
 	if err != nil {
 		return err
@@ -156,14 +153,14 @@ func (c *Collector) sweep(
 		}
 	}
 	for name := range x.known {
-		if !keep[name] && name != TurnName && !strings.HasPrefix(name, manifest.ListPrefix) {
+		if !keep[name] && name != manifest.TurnName && !strings.HasPrefix(name, manifest.ListPrefix) {
 			over = append(over, name)
 		}
 	}
 	if deleted, err = c.delete(ctx, store, over, x.turn); err != nil || len(keep) > 0 {
 		return deleted, err
 	}
-	ops := []tiers.Op{checkTurn(store, x.turn), remove(store + "/" + TurnName), remove(store)}
+	ops := []tiers.Op{checkTurn(store, x.turn), remove(store + "/" + manifest.TurnName), remove(store)}
 	if err = c.do(ctx, ops); err == nil {
 		deleted += 2
 	}
@@ -209,7 +206,7 @@ func (c *Collector) delete(
 }
 
 func checkTurn(store string, version int32) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCheck, Path: store + "/" + TurnName, Version: version}
+	return tiers.Op{Kind: tiers.OpCheck, Path: store + "/" + manifest.TurnName, Version: version}
 }
 
 func remove(path string) tiers.Op {

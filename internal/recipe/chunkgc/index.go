@@ -2,7 +2,6 @@ package chunkgc
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"maps"
 	"strings"
@@ -19,23 +18,8 @@ type Tree interface {
 	Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending
 }
 
-const (
-	// TurnName is the name of a chunk store's guard znode, whose version increases with each
-	// transaction that adds a reference to its chunks.
-	TurnName = "turn"
-	// maxRetainedBytes is the default of Index.PathLimit.
-	maxRetainedBytes = 256 << 20
-)
-
-// StorePath returns the path of the znode below which a large value's chunks are stored.
-func StorePath(m *manifest.Manifest) string {
-	return tiers.PiecesPath + "/" + hex.EncodeToString(m.Store[:])
-}
-
-// ListPath returns the path of the znode that lists a large value's chunks.
-func ListPath(m *manifest.Manifest) string {
-	return StorePath(m) + "/" + manifest.ListPrefix + hex.EncodeToString(m.List[:])
-}
+// maxRetainedBytes is the default of Index.PathLimit.
+const maxRetainedBytes = 256 << 20
 
 // Index finds the chunks in a member's replica, and the values that refer to them. It is not safe
 // for concurrent use.
@@ -187,7 +171,7 @@ type content struct {
 // chunk store. It first reads the version of the store's "turn" znode, which writers increment, so
 // that deletions based on an outdated listing fail.
 func (c *Index) readStore(store string) (*content, error) {
-	turn, err := c.read(store+"/"+TurnName, tiers.WantStat)
+	turn, err := c.read(store+"/"+manifest.TurnName, tiers.WantStat)
 	if err != nil {
 		return nil, ignoreNoNode(err) // without a turn znode, this is not a store
 	}
@@ -277,5 +261,5 @@ func listOf(path string, data []byte) string {
 	if !ok {
 		return ""
 	}
-	return ListPath(&m)
+	return m.ListPath()
 }

@@ -1,13 +1,11 @@
 package large
 
 import (
-	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +15,6 @@ import (
 	"github.com/restic/chunker"
 
 	"github.com/strata-coord/strata/internal/manifest"
-	"github.com/strata-coord/strata/internal/recipe/chunkgc"
 )
 
 // Chunks average about 40 KiB. All writers must use the same chunking parameters; otherwise a small
@@ -35,16 +32,6 @@ type (
 	chunk = manifest.Piece
 	name  = manifest.ID
 )
-
-func storePath(m *manifest.Manifest) string { return chunkgc.StorePath(m) }
-
-func turnPath(m *manifest.Manifest) string { return storePath(m) + "/" + chunkgc.TurnName }
-
-func listPath(m *manifest.Manifest) string { return chunkgc.ListPath(m) }
-
-func chunkPath(m *manifest.Manifest, n name) string {
-	return storePath(m) + "/" + hex.EncodeToString(n[:])
-}
 
 // codec names, compresses and encrypts chunks under one key, and reverses that encoding. It is safe
 // for concurrent use.
@@ -136,7 +123,7 @@ func (c *codec) split(value []byte) (chunks []chunk) {
 }
 
 // old indexes a version of the value that the reader already has, so that unchanged chunks need not
-// be fetched.
+// be fetched. The zero value has no chunks.
 type old struct {
 	from io.ReaderAt
 	at   map[name]int64
@@ -164,8 +151,8 @@ func (c *codec) each(from io.ReaderAt, size int64, f func(x chunk, at int64) boo
 
 // index records the offset of each chunk of an existing value, for reuse when reading another
 // version.
-func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
-	o := &old{from, make(map[name]int64)}
+func (c *codec) index(from io.ReaderAt, size int64) (old, error) {
+	o := old{from, make(map[name]int64)}
 	return o, c.each(from, size, func(x chunk, at int64) bool {
 		o.at[x.Name] = at
 		return true
@@ -175,9 +162,6 @@ func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 // has reports whether the reader's earlier version of the value contained the chunk when that
 // version was indexed.
 func (o *old) has(p chunk) bool {
-	if o == nil {
-		return false
-	}
 	_, ok := o.at[p.Name]
 	return ok
 }
@@ -185,9 +169,6 @@ func (o *old) has(p chunk) bool {
 // read copies a chunk from the reader's earlier version of the value, reusing the given buffer. It
 // returns nil if that version does not contain the chunk.
 func (o *old) read(c *codec, p chunk, to []byte) []byte {
-	if o == nil {
-		return nil
-	}
 	at, ok := o.at[p.Name]
 	if !ok {
 		return nil
@@ -202,6 +183,3 @@ func (o *old) read(c *codec, p chunk, to []byte) []byte {
 	}
 	return to
 }
-
-// bytesOf returns an io.ReaderAt for value, and its length.
-func bytesOf(value []byte) (io.ReaderAt, int64) { return bytes.NewReader(value), int64(len(value)) }

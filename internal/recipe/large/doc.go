@@ -1,8 +1,5 @@
 // Package large stores values that exceed the transaction size limit by splitting them into chunks.
 //
-// This is a low-level package. Applications should use coord/data or coord/config, which call it
-// automatically. It is useful only to code that accesses a [tiers.Tier] directly.
-//
 // Values are split by content-defined chunking, so a local edit changes only nearby chunks. Each
 // chunk is compressed, encrypted and written as a small znode, interleaved with other clients'
 // writes. A final transaction writes a manifest to the value's znode, so readers see either the old
@@ -25,7 +22,7 @@
 //
 // # Garbage collection
 //
-// Only the Raft leader deletes chunks, using a [Collector]. A writer first creates the new value's
+// Only the Raft leader deletes chunks; see package chunkgc. A writer first creates the new value's
 // chunk list, which protects both existing and future chunks until the manifest references it. If
 // the upload makes no progress for ten minutes, the list is deleted and the writer must start over.
 // Every transaction that adds a reference increments the version of the turn znode, and every

@@ -46,9 +46,8 @@ func Read(
 	case m.Size > Most:
 		return nil, opError(path, &tiers.TooLargeError{Size: int(m.Size), Limit: Most})
 	}
-	from, size := bytesOf(old)
 	to := bytes.NewBuffer(make([]byte, 0, m.Size))
-	if err := Copy(ctx, t, path, data, to, from, size); err != nil {
+	if err := Copy(ctx, t, path, data, to, bytes.NewReader(old), int64(len(old))); err != nil {
 		return nil, err
 	}
 	return to.Bytes(), nil
@@ -66,13 +65,12 @@ func Copy(
 		_, err := to.Write(data)
 		return err
 	}
-	r := &reader{tier: t, m: &m}
-	var err error
-	if r.codec, err = newCodec(&m); err != nil {
+	r, err := openReader(ctx, t, &m)
+	if err != nil {
 		return opError(path, err)
 	}
 	defer r.codec.close()
-	if r.chunks, err = r.list(ctx); err == nil && size > 0 {
+	if size > 0 {
 		r.old, err = r.codec.index(old, size)
 	}
 	if err == nil {
@@ -91,15 +89,11 @@ func Same(
 	if !ok || size != m.Size {
 		return false, nil
 	}
-	r := &reader{tier: t, m: &m}
-	var err error
-	if r.codec, err = newCodec(&m); err != nil {
+	r, err := openReader(ctx, t, &m)
+	if err != nil {
 		return false, opError(path, err)
 	}
 	defer r.codec.close()
-	if r.chunks, err = r.list(ctx); err != nil {
-		return false, opError(path, err)
-	}
 	same, i := true, 0
 	err = r.codec.each(old, size, func(x chunk, _ int64) bool {
 		same = i < len(r.chunks) && r.chunks[i] == x
@@ -117,7 +111,7 @@ func Check(ctx context.Context, t tiers.Tier, path string, data []byte) error {
 	if !ok {
 		return nil
 	}
-	_, err := t.Read(ctx, tiers.Query{Path: listPath(&m), Want: tiers.WantStat, Fresh: true})
+	_, err := t.Read(ctx, tiers.Query{Path: m.ListPath(), Want: tiers.WantStat, Fresh: true})
 	if errors.Is(err, tiers.ErrNoNode) {
 		err = ErrGone
 	}
@@ -129,8 +123,17 @@ type reader struct {
 	tier   tiers.Tier
 	m      *manifest.Manifest
 	codec  *codec
-	old    *old // nil if the caller has no other version
+	old    old // empty if the caller has no other version
 	chunks []chunk
+}
+
+// openReader fetches the list of a value's chunks. The caller must close the reader's codec.
+func openReader(ctx context.Context, t tiers.Tier, m *manifest.Manifest) (r *reader, err error) {
+	r = &reader{tier: t, m: m}
+	if r.chunks, err = r.list(ctx); err == nil {
+		r.codec, err = newCodec(m)
+	}
+	return r, err
 }
 
 // fetch reads the znode at path and passes its data to a callback. If the znode is missing or the
@@ -158,7 +161,7 @@ func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error
 }
 
 func (r *reader) list(ctx context.Context) (chunks []chunk, err error) {
-	err = r.fetch(ctx, listPath(r.m), func(b []byte) error {
+	err = r.fetch(ctx, r.m.ListPath(), func(b []byte) error {
 		var err error
 		chunks, err = manifest.ReadList(b)
 		return err
@@ -180,7 +183,7 @@ func (r *reader) content(ctx context.Context, p chunk, to []byte) ([]byte, error
 		return had, nil
 	}
 	var content []byte
-	err := r.fetch(ctx, chunkPath(r.m, p.Name), func(sealed []byte) (err error) {
+	err := r.fetch(ctx, r.m.ChunkPath(p.Name), func(sealed []byte) (err error) {
 		content, err = r.codec.open(p, sealed, to)
 		return err
 	})
@@ -218,7 +221,7 @@ func (r *reader) fetchBatch(ctx context.Context, some []chunk) (sealed [readBatc
 			continue
 		}
 		work.Go(func() {
-			q := tiers.Query{Path: chunkPath(r.m, x.Name), Want: tiers.WantData}
+			q := tiers.Query{Path: r.m.ChunkPath(x.Name), Want: tiers.WantData}
 			if v, err := r.tier.Read(ctx, q); err == nil {
 				sealed[i] = v.Data
 			}

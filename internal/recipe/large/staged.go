@@ -10,13 +10,13 @@ import (
 // Stage uploads the chunks of a value and returns its manifest, a small reference to them, without
 // modifying the znode at w.Path. To publish the value, write the manifest to that znode in a
 // transaction that includes the operations from [Needs]. Otherwise the chunks are deleted after ten
-// minutes. Missing parents are created unless w.SkipParents is set. Errors are the same as for
-// [Put].
+// minutes. Missing parents are left to that transaction, so that it can choose their ACLs. Errors
+// are the same as for [Put].
 func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) {
 	if err := w.checkSupported(t); err != nil {
 		return nil, opError(w.Path, err)
 	}
-	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: w.SkipParents}
+	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: true}
 	_, err = p.run(ctx, func(context.Context) (tiers.Stat, error) {
 		data = p.m.Encode(p.Path)
 		return tiers.Stat{}, nil
@@ -33,6 +33,5 @@ func Needs(path string, data []byte) []tiers.Op {
 	if !ok {
 		return nil
 	}
-	p := &put{m: m}
-	return []tiers.Op{check(listPath(&m)), p.invalidateCollection()}
+	return reference(&m)
 }

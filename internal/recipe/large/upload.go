@@ -74,7 +74,7 @@ func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 	for i := range some {
 		if s := &some[i]; !s.stored {
 			answers[i] = p.tier.Submit(context.WithoutCancel(ctx), tiers.Txn{Ops: []tiers.Op{
-				create(chunkPath(&p.m, s.Name), s.sealed, readable),
+				create(p.m.ChunkPath(s.Name), s.sealed, readable),
 			}})
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/manifest"
@@ -39,9 +40,6 @@ type Write struct {
 	// Refused is the tiers.ErrTooLarge from an earlier attempt to write the value in one
 	// transaction, or nil if there was no such attempt.
 	Refused error
-	// SkipParents keeps [Stage] from creating missing parent znodes, so that the caller's
-	// transaction can create them with ACLs of its choice. [Put] ignores it.
-	SkipParents bool
 }
 
 // Put uploads a value in chunks and then publishes it atomically. The upload is throttled so that
@@ -100,7 +98,7 @@ type put struct {
 	exists        bool          // the znode exists
 	needsNewStore bool          // the previous store contains a corrupt chunk
 
-	skipParents bool // Write.SkipParents, set only by Stage
+	skipParents bool // set by Stage
 }
 
 // errCollected indicates that the upload stalled for so long that its chunks were
@@ -216,7 +214,7 @@ func (p *put) adjustOp(ctx context.Context, err error) (bool, error) {
 func (p *put) probeWrite(ctx context.Context) error {
 	// Make the probe transaction fail by checking a znode that does not exist. Its name is random,
 	// so that no other client can create it and let the probe commit.
-	never := check(tiers.OwnPath + "/never-" + rand.Text())
+	never := steps.Check(tiers.OwnPath + "/never-" + rand.Text())
 	for {
 		var r tiers.Receipt
 		err := retryStep(ctx, func() (err error) {
@@ -257,28 +255,24 @@ func create(path string, data []byte, acl []tiers.ACL) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data, ACL: acl}
 }
 
-func check(path string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
-}
-
-// invalidateCollection returns the operation that increments the version of the chunk store's
-// "turn" znode. The garbage collector's deletions are conditional on that version, so this aborts
-// any collection that has not seen the new reference to the chunks.
-func (p *put) invalidateCollection() tiers.Op {
-	return tiers.Op{Kind: tiers.OpSetData, Path: turnPath(&p.m), Version: tiers.AnyVersion}
+// reference returns the operations of a transaction that adds a reference to the chunks of m. The
+// first fails if the chunks have been deleted. The second increments the version of the store's
+// "turn" znode, which aborts any collection that has not seen the new reference.
+func reference(m *manifest.Manifest) []tiers.Op {
+	return []tiers.Op{steps.Check(m.ListPath()), steps.Set(m.TurnPath(), nil)}
 }
 
 // writeList creates the value's chunk list, which protects its chunks from garbage collection.
 func (p *put) writeList(ctx context.Context) error {
-	list := create(listPath(&p.m), manifest.EncodeList(p.chunks), readable)
+	list := create(p.m.ListPath(), manifest.EncodeList(p.chunks), readable)
 	ops := []tiers.Op{
-		create(storePath(&p.m), []byte(p.Path), growing), create(turnPath(&p.m), nil, counting),
+		create(p.m.StorePath(), []byte(p.Path), growing), create(p.m.TurnPath(), nil, counting),
 		list,
 	}
 	if p.previousList != nil { // the previous value's chunks exist for as long as its list does
 		had := p.m
 		had.List = *p.previousList
-		ops = []tiers.Op{check(listPath(&had)), p.invalidateCollection(), list}
+		ops = append(reference(&had), list)
 	}
 	return retryStep(ctx, func() error {
 		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
@@ -315,8 +309,7 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	}
 	for {
 		var r tiers.Receipt
-		ops := append([]tiers.Op{check(listPath(&p.m)), p.invalidateCollection()}, p.Checks...)
-		ops = append(ops, p.op())
+		ops := slices.Concat(reference(&p.m), p.Checks, []tiers.Op{p.op()})
 		err := retryStepIf(ctx, notApplied, func() (err error) {
 			r, err = steps.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
 			if !errors.Is(err, tiers.ErrUnknownOutcome) {

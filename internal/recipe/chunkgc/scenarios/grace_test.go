@@ -27,10 +27,11 @@ var super = []tiers.Identity{{Scheme: "super"}}
 // withoutHistory runs test with only a Collector, on a tree that keeps no previous versions.
 func withoutHistory(t *testing.T, test func(f *fixture)) {
 	t.Parallel()
-	faketime.Test(t, func(t *testing.T) {
+	// One test waits out a grace period for each request of a pass.
+	faketime.TestWithin(t, 3*time.Hour, func(t *testing.T) {
 		f := &fixture{T: t, tree: replica{memtier.New(memtier.Options{})}}
 		defer f.tree.Close()
-		f.collector = chunkgc.NewCollector(f.tree, nil)
+		f.collector = chunkgc.NewCollector(f.tree, noBudget)
 		test(f)
 	})
 }
@@ -79,13 +80,13 @@ func (f *fixture) beginUpload(id byte, chunks ...byte) *upload {
 		list = append(list, manifest.Piece{Name: manifest.ID{n}, Size: 1 << 10})
 	}
 	f.set(u.store(), []byte("/a"))
-	f.set(u.store()+"/"+chunkgc.TurnName, nil)
+	f.set(u.store()+"/"+manifest.TurnName, nil)
 	f.set(u.list(), manifest.EncodeList(list))
 	return u
 }
 
-func (u *upload) store() string { return chunkgc.StorePath(&u.m) }
-func (u *upload) list() string  { return chunkgc.ListPath(&u.m) }
+func (u *upload) store() string { return u.m.StorePath() }
+func (u *upload) list() string  { return u.m.ListPath() }
 
 func (u *upload) chunk(n byte) string {
 	name := manifest.ID{n}
@@ -291,7 +292,7 @@ func TestCollectorSparesValuePublishedDuringPass(t *testing.T) {
 				}
 				remaining--
 				return nil
-			}}, nil)
+			}}, noBudget)
 			u = f.beginUpload(1, 1).send(1)
 			f.collect(gracePasses)
 			remaining = at
@@ -321,7 +322,7 @@ func TestCollectorDeletesNothingThatItCannotCheck(t *testing.T) {
 			return nil
 		}}
 		for remaining <= 0 { // until a pass has too few reads to fail
-			c := chunkgc.NewCollector(tree, nil)
+			c := chunkgc.NewCollector(tree, noBudget)
 			remaining = len(collectors)
 			_, err := c.Collect(f.Context())
 			if failed := remaining < 0; errors.Is(err, tiers.ErrUnavailable) != failed {
@@ -421,3 +422,6 @@ func TestPathLimitCountsSharedChunksOnce(t *testing.T) {
 		}
 	})
 }
+
+// noBudget is the capacity of a cluster without a memory budget.
+func noBudget() int64 { return 0 }
