@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -190,13 +191,13 @@ func (h *heartbeat) write(ctx context.Context, data []byte, exists bool) error {
 	defer cancel()
 	first := tiers.Op{Kind: tiers.OpCreate, Path: h.path, Data: data, Mode: tiers.Persistent,
 		ACL: tiers.OpenACL}
-	second := tiers.Op{Kind: tiers.OpSetData, Path: h.path, Data: data, Version: tiers.AnyVersion}
+	second := steps.Set(h.path, data)
 	if exists {
 		first, second = second, first
 	}
-	_, err := tiers.Do(ctx, h.tier, tiers.Txn{Ops: []tiers.Op{first}})
+	err := steps.Apply(ctx, h.tier, first)
 	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists) {
-		_, err = tiers.Do(ctx, h.tier, tiers.Txn{Ops: []tiers.Op{second}})
+		err = steps.Apply(ctx, h.tier, second)
 	}
 	return err
 }

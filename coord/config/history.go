@@ -86,8 +86,7 @@ func Put(
 	ctx context.Context, node Node, path string, value []byte, message string, as ...tiers.Identity,
 ) (tiers.Stat, error) {
 	t := &writer{node.Tier(), message, as}
-	set := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: slices.Clone(value),
-		Version: tiers.AnyVersion}
+	set := steps.Set(path, slices.Clone(value))
 	for {
 		r, err := t.do(ctx, set)
 		if errors.Is(err, tiers.ErrNoNode) {

@@ -45,8 +45,7 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 	}
 	for {
 		begun := time.Now()
-		r, err := c.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: v.path, Data: data,
-			Version: tiers.AnyVersion})
+		r, err := c.do(ctx, steps.Set(v.path, data))
 		if errors.Is(err, tiers.ErrNoNode) {
 			r, err = c.create(ctx, data)
 		}

@@ -29,9 +29,9 @@ func NewBarrier(node Node, path string) *Barrier {
 // done, in which case the barrier may or may not have been created.
 func (b *Barrier) Create(ctx context.Context) error {
 	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
-		create := []tiers.Op{steps.CreateShared(b.queue.path, []byte{})}
+		create := steps.CreateShared(b.queue.path, []byte{})
 		for {
-			_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: create})
+			err := steps.ApplyInSession(ctx, s.Tier(), s.ID(), create)
 			if errors.Is(err, tiers.ErrNodeExists) {
 				if err = b.keep(ctx, s); errors.Is(err, tiers.ErrNoNode) {
 					continue
@@ -59,8 +59,7 @@ func (b *Barrier) keep(ctx context.Context, s *session.Session) error {
 	view, err := b.stat(ctx, s)
 	if err == nil && view.Stat.Cversion != 0 && view.Stat.Version == 0 {
 		child := steps.Create(b.queue.path+"/barrier-"+s.ID().String(), nil, tiers.Persistent)
-		_, err = tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
-			child, {Kind: tiers.OpDelete, Path: child.Path, Version: tiers.AnyVersion}}})
+		err = steps.ApplyInSession(ctx, s.Tier(), s.ID(), child, steps.Delete(child.Path))
 	}
 	if errors.Is(err, tiers.ErrNoAuth) { // the barrier belongs to another client
 		return nil
@@ -86,8 +85,7 @@ func (b *Barrier) Remove(ctx context.Context) error {
 		}
 		if err == nil {
 			known = view.Stat.Czxid
-			_, err = tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
-				{Kind: tiers.OpDelete, Path: b.queue.path, Version: tiers.AnyVersion}}})
+			err = steps.ApplyInSession(ctx, s.Tier(), s.ID(), steps.Delete(b.queue.path))
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			// Wait until the delete has either been applied or can no longer be applied. A delayed
@@ -96,10 +94,7 @@ func (b *Barrier) Remove(ctx context.Context) error {
 				return err
 			}
 		}
-		if errors.Is(err, tiers.ErrNoNode) {
-			return nil
-		}
-		return err
+		return steps.IgnoreMissing(err)
 	})
 	if err != nil {
 		return fmt.Errorf("remove barrier %s: %w", b.queue.path, err)

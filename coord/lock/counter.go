@@ -148,8 +148,7 @@ func (c *Counter) resolveOutcome(
 	var attempts retry.Attempts
 	attempts.Record(ctx, unknown)
 	for {
-		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
-			{Kind: tiers.OpCheck, Path: marker, Version: tiers.AnyVersion}}})
+		err := steps.ApplyInSession(ctx, s.Tier(), s.ID(), steps.Check(marker))
 		switch {
 		case err == nil:
 			return nil

@@ -78,13 +78,7 @@ func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 // the lost session has expired, so the participant would otherwise count twice.
 func (b *DoubleBarrier) deleteParticipant(ctx context.Context, s *session.Session, id string) error {
 	return retry.Do(ctx, retry.Transient, func() error {
-		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Ops: []tiers.Op{
-			{Kind: tiers.OpDelete, Path: b.queue.path + "/" + id, Version: tiers.AnyVersion},
-		}})
-		if errors.Is(err, tiers.ErrNoNode) {
-			return nil
-		}
-		return err
+		return steps.IgnoreMissing(steps.Apply(ctx, s.Tier(), steps.Delete(b.queue.path+"/"+id)))
 	})
 }
 
@@ -242,7 +236,7 @@ func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 	case err == nil && view.Stat.Czxid > p.created:
 		return view.Stat.Czxid, nil
 	case err == nil: // "ready" is left over from an earlier round: recreate it to wake the waiters
-		ops = []tiers.Op{{Kind: tiers.OpDelete, Path: p.ready(), Version: tiers.AnyVersion}, make}
+		ops = []tiers.Op{steps.Delete(p.ready()), make}
 	case !errors.Is(err, tiers.ErrNoNode):
 		return 0, err
 	}
@@ -268,13 +262,9 @@ func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) 
 	return retry.Do(ctx, retry.Transient, func() error {
 		view, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 		if err == nil && view.Stat.Czxid <= round {
-			_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: path,
-				Version: tiers.AnyVersion}}})
+			err = steps.Apply(ctx, t, steps.Delete(path))
 		}
-		if errors.Is(err, tiers.ErrNoNode) {
-			return nil
-		}
-		return err
+		return steps.IgnoreMissing(err)
 	})
 }
 

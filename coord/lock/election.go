@@ -68,13 +68,12 @@ func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 
 func (l *Leadership) setData(ctx context.Context, data []byte) error {
 	c := l.claim
-	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: append([]byte{}, data...),
-		Version: tiers.AnyVersion}
+	op := steps.Set(c.path(), append([]byte{}, data...))
 	both, stop := leasectx.Join(ctx, c.ctx)
 	defer stop()
 	var attempts retry.Attempts
 	for {
-		_, err := tiers.Do(both, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{op}})
+		err := steps.ApplyInSession(both, c.tier, c.session.ID(), op)
 		if errors.Is(err, tiers.ErrNoNode) {
 			c.lose(Deleted, nil)
 		}

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/locknames"
-
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
@@ -72,9 +71,8 @@ func (s *Semaphore) awaitPermits(ctx context.Context, turn *claim, weight int, w
 		}
 		if !announced {
 			// After a failure, TryAcquire calls only take longer to give up.
-			_, err = tiers.Do(ctx, turn.tier, tiers.Txn{Session: turn.session.ID(), Ops: []tiers.Op{{
-				Kind: tiers.OpSetData, Path: turn.path(), Data: s.identifier, Version: tiers.AnyVersion,
-			}}})
+			err = steps.ApplyInSession(ctx, turn.tier, turn.session.ID(),
+				steps.Set(turn.path(), s.identifier))
 			announced = err == nil
 		}
 		return false, nil

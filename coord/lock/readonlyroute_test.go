@@ -8,14 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
-
 	"github.com/strata-coord/strata/internal/testkit/history"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"

@@ -148,8 +148,7 @@ func (p *Plan) prune(ctx context.Context) {
 	}
 	var txn tiers.Txn
 	for _, r := range all[min(keptRecords, len(all)):] {
-		txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpDelete, Path: recordPath(r.Name),
-			Version: tiers.AnyVersion})
+		txn.Ops = append(txn.Ops, steps.Delete(recordPath(r.Name)))
 	}
 	if len(txn.Ops) > 0 {
 		_, _ = tiers.Do(ctx, p.tier, txn)

@@ -126,9 +126,8 @@ func syncCreationReaders(ctx context.Context, t tiers.Tier, name, path string) e
 		}
 	}
 	if !slices.Equal(acl, staged.ACL) {
-		_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{
-			{Kind: tiers.OpSetACL, Path: valuePath, ACL: acl, Version: staged.Stat.Aversion},
-		}})
+		err = steps.Apply(ctx, t,
+			tiers.Op{Kind: tiers.OpSetACL, Path: valuePath, ACL: acl, Version: staged.Stat.Aversion})
 	}
 	return err
 }

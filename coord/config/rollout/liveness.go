@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -91,12 +90,7 @@ func (s *Steerer) pruneReporters(ctx context.Context, c *releaseState, in *stage
 		}
 	}
 	err := steps.Each(len(stale), func(i int) error {
-		op := tiers.Op{Kind: tiers.OpDelete, Path: stale[i], Version: tiers.AnyVersion}
-		_, err := tiers.Do(ctx, s.root.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
-		if errors.Is(err, tiers.ErrNoNode) {
-			return nil
-		}
-		return err
+		return steps.IgnoreMissing(steps.Apply(ctx, s.root.Tier(), steps.Delete(stale[i])))
 	})
 	if err == nil {
 		for _, path := range stale {

@@ -72,8 +72,7 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 			}
 		}
 	}
-	txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCheck,
-		Path: tiers.OwnPath + "/" + rand.Text(), Version: tiers.AnyVersion})
+	txn.Ops = append(txn.Ops, steps.Check(tiers.OwnPath+"/"+rand.Text()))
 	_, err = tiers.Do(ctx, t.Tier(), txn)
 	if errors.Is(err, tiers.ErrNoAuth) {
 		return all, fmt.Errorf("%w: log in as a user with write permission, or with create permission for a new znode: %w", ErrProtected, err)

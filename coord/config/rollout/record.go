@@ -321,7 +321,7 @@ func commit(ctx context.Context, t tiers.Tier, r *Record, p *plan) error {
 		}
 		all = append(all, values...)
 	}
-	if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: all}); err != nil {
+	if err := steps.Apply(ctx, t, all...); err != nil {
 		return fmt.Errorf("staged release %s: %w", r.Name, err)
 	}
 	return nil
@@ -335,12 +335,8 @@ func (r *Record) dropValues(ctx context.Context, t tiers.Tier) (all []tiers.Op, 
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil, nil
 	}
-	remove := func(path string) {
-		all = append(all, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
-	}
 	for _, name := range v.Children {
-		remove(top + "/" + name)
+		all = append(all, steps.Delete(top+"/"+name))
 	}
-	remove(top)
-	return all, err
+	return append(all, steps.Delete(top)), err
 }

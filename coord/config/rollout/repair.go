@@ -71,7 +71,7 @@ func (s *Steerer) remove(ctx context.Context, name string, p *plan) error {
 func (s *Steerer) writePlan(ctx context.Context, p *plan) error {
 	op, err := p.set()
 	if err == nil {
-		_, err = tiers.Do(ctx, s.root.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
+		err = steps.Apply(ctx, s.root.Tier(), op)
 	}
 	return err
 }

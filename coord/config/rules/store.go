@@ -128,7 +128,7 @@ func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) e
 	_, err := steps.Swap(ctx, t, tiers.Txn{Ops: []tiers.Op{
 		{Kind: tiers.OpCheck, Path: path, Version: stat.Version},
 		{Kind: tiers.OpCreate, Path: child, Mode: tiers.Persistent, ACL: tiers.OpenACL},
-		{Kind: tiers.OpDelete, Path: child, Version: tiers.AnyVersion},
+		steps.Delete(child),
 	}}, steps.Unchanged(path, stat))
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
 		return fmt.Errorf("another client modified the validation rule at the same time: %w", err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -99,7 +100,7 @@ func (c *Collector) applyRequest(ctx context.Context) error {
 		return nil
 	}
 	if err := c.do(ctx, []tiers.Op{request.deleteOp()}); !errors.Is(err, tiers.ErrBadVersion) {
-		return ignoreNoNode(err)
+		return steps.IgnoreMissing(err)
 	}
 	return nil // a member has renewed the request
 }
@@ -160,7 +161,9 @@ func (c *Collector) sweep(
 	if deleted, err = c.delete(ctx, store, over, x.turn); err != nil || len(keep) > 0 {
 		return deleted, err
 	}
-	ops := []tiers.Op{checkTurn(store, x.turn), remove(store + "/" + manifest.TurnName), remove(store)}
+	ops := []tiers.Op{
+		checkTurn(store, x.turn), steps.Delete(store + "/" + manifest.TurnName), steps.Delete(store),
+	}
 	if err = c.do(ctx, ops); err == nil {
 		deleted += 2
 	}
@@ -192,7 +195,7 @@ func (c *Collector) delete(
 	for some := range slices.Chunk(names, deleteBatchSize) {
 		ops := []tiers.Op{checkTurn(store, turn)}
 		for _, name := range some {
-			ops = append(ops, remove(store+"/"+name))
+			ops = append(ops, steps.Delete(store+"/"+name))
 		}
 		if err := c.do(ctx, ops); err != nil {
 			return deleted, err
@@ -207,8 +210,4 @@ func (c *Collector) delete(
 
 func checkTurn(store string, version int32) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheck, Path: store + "/" + manifest.TurnName, Version: version}
-}
-
-func remove(path string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/recipe/stage"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,14 +68,14 @@ type pathChunks struct {
 func (c *Index) storesByPath() (map[string][]string, error) {
 	stores, err := c.read(tiers.PiecesPath, tiers.WantChildren)
 	if err != nil {
-		return nil, ignoreNoNode(err)
+		return nil, steps.IgnoreMissing(err)
 	}
 	byPath := make(map[string][]string)
 	for _, name := range stores.Children {
 		store := tiers.PiecesPath + "/" + name
 		if v, err := c.read(store, tiers.WantData); err == nil {
 			byPath[string(v.Data)] = append(byPath[string(v.Data)], store)
-		} else if ignoreNoNode(err) != nil {
+		} else if steps.IgnoreMissing(err) != nil {
 			return nil, err
 		}
 	}
@@ -134,13 +135,6 @@ func (c *Index) readPath(path string, stores []string) (*pathChunks, error) {
 	return p, nil
 }
 
-func ignoreNoNode(err error) error {
-	if errors.Is(err, tiers.ErrNoNode) {
-		return nil
-	}
-	return err
-}
-
 var super = []tiers.Identity{{Scheme: "super"}}
 
 func (c *Index) read(path string, want tiers.Want) (tiers.View, error) {
@@ -173,11 +167,11 @@ type content struct {
 func (c *Index) readStore(store string) (*content, error) {
 	turn, err := c.read(store+"/"+manifest.TurnName, tiers.WantStat)
 	if err != nil {
-		return nil, ignoreNoNode(err) // without a turn znode, this is not a store
+		return nil, steps.IgnoreMissing(err) // without a turn znode, this is not a store
 	}
 	children, err := c.read(store, tiers.WantChildren)
 	if err != nil {
-		return nil, ignoreNoNode(err)
+		return nil, steps.IgnoreMissing(err)
 	}
 	x := &content{
 		turn: turn.Stat.Version, known: make(map[string]bool, len(children.Children)),
@@ -190,7 +184,7 @@ func (c *Index) readStore(store string) (*content, error) {
 		}
 		v, err := c.read(store+"/"+name, tiers.WantData)
 		if err != nil {
-			return nil, ignoreNoNode(err)
+			return nil, steps.IgnoreMissing(err)
 		}
 		x.later = x.later || manifest.LaterList(v.Data)
 		chunks, _ := manifest.ReadList(v.Data) // an invalid list protects no chunks
@@ -204,7 +198,7 @@ func (c *Index) readStore(store string) (*content, error) {
 func (c *Index) staged(path string) (lists []string, err error) {
 	releases, err := c.read(stage.ValuesPath, tiers.WantChildren)
 	if err != nil {
-		return nil, ignoreNoNode(err)
+		return nil, steps.IgnoreMissing(err)
 	}
 	for _, name := range releases.Children {
 		v, err := c.read(stage.ValuePath(name, path), tiers.WantData)

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,7 +18,7 @@ type dropRequest struct {
 func (c *Index) readRequest() (dropRequest, error) {
 	v, err := c.read(membudget.DropRequestPath, tiers.WantData)
 	if err != nil {
-		return dropRequest{}, ignoreNoNode(err)
+		return dropRequest{}, steps.IgnoreMissing(err)
 	}
 	r := dropRequest{exists: true, version: v.Stat.Version}
 	if zxid, err := strconv.ParseInt(string(v.Data), 10, 64); err == nil {

@@ -233,7 +233,7 @@ func (p *put) probeWrite(ctx context.Context) error {
 		if errors.Is(failed, tiers.ErrNoSpace) {
 			// Only the refusal of a large value makes room, so probe it together with its parents.
 			ops := []tiers.Op{steps.WithParents(p.op(), tiers.InheritOwned), never}
-			if _, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops}); errors.Is(err, tiers.ErrNoSpace) {
+			if err := steps.Apply(ctx, p.tier, ops...); errors.Is(err, tiers.ErrNoSpace) {
 				return err
 			}
 		}
@@ -275,11 +275,11 @@ func (p *put) writeList(ctx context.Context) error {
 		ops = append(reference(&had), list)
 	}
 	return retryStep(ctx, func() error {
-		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
+		err := steps.Apply(ctx, p.tier, ops...)
 		// Create the parent znode of all chunk stores if it is missing, and retry.
 		if errors.Is(err, tiers.ErrNoNode) && p.previousList == nil {
 			if err = p.makeRoot(ctx); err == nil {
-				_, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
+				err = steps.Apply(ctx, p.tier, ops...)
 			}
 		}
 		switch {

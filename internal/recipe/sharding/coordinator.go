@@ -62,7 +62,7 @@ func (g *Group) coordinate(ctx context.Context, t term) error {
 	}
 	// Write a barrier. Once the change feed has delivered it, the feed has also delivered all
 	// assignments that previous coordinators wrote.
-	receipt, err := t.commit(ctx, setOp(g.assignmentsPath(), []byte(barrierData)))
+	receipt, err := t.commit(ctx, steps.Set(g.assignmentsPath(), []byte(barrierData)))
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (c *coordinator) checkTxns() [][]tiers.Op {
 	for _, s := range c.deleted {
 		stored := c.state.Assignments[s.id]
 		if _, exists := stored[s.shard]; exists || stored != nil && s.shard < 0 {
-			ops = append(ops, checkOp(c.slotPath(s)))
+			ops = append(ops, steps.Check(c.slotPath(s)))
 		}
 	}
 	c.deleted = nil
@@ -223,7 +223,7 @@ func (c *coordinator) seatTxns(seats map[string]Seat) [][]tiers.Op {
 			continue
 		}
 		c.state.Seats[id] = want
-		ops = append(c.appendParent(ops, id), setOp(c.slotPath(slot{id, -1}), encode(want)))
+		ops = append(c.appendParent(ops, id), steps.Set(c.slotPath(slot{id, -1}), encode(want)))
 	}
 	return slices.Collect(slices.Chunk(ops, txnOps/4)) // seats are larger than assignments
 }
@@ -264,10 +264,10 @@ func (c *coordinator) appendOps(ops []tiers.Op, s slot) []tiers.Op {
 		return ops
 	case want.Role == "":
 		delete(stored, s.shard)
-		return append(ops, deleteOp(path))
+		return append(ops, steps.Delete(path))
 	case exists:
 		stored[s.shard] = want
-		return append(ops, setOp(path, encode(want)))
+		return append(ops, steps.Set(path, encode(want)))
 	}
 	if !c.state.dirs[s.shard] { // saves the instance two round trips
 		c.state.dirs[s.shard] = true
@@ -287,9 +287,9 @@ func (c *coordinator) cleanupTxns() (txns [][]tiers.Op) {
 		}
 		var ops []tiers.Op
 		for shard := range stored {
-			ops = append(ops, deleteOp(c.slotPath(slot{id, shard})))
+			ops = append(ops, steps.Delete(c.slotPath(slot{id, shard})))
 		}
-		ops = append(ops, deleteOp(c.slotPath(slot{id, -1})))
+		ops = append(ops, steps.Delete(c.slotPath(slot{id, -1})))
 		txns = slices.AppendSeq(txns, slices.Chunk(ops, txnOps))
 		delete(c.state.Assignments, id)
 		delete(c.state.Seats, id)

@@ -27,7 +27,7 @@ func SetDrained(ctx context.Context, t tiers.Tier, group, name string, drained b
 		if drained {
 			return steps.MakeAll(ctx, t, path)
 		}
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{deleteOp(path)}})
+		err := steps.Apply(ctx, t, steps.Delete(path))
 		switch {
 		case !errors.Is(err, tiers.ErrNoNode):
 			retried = true

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
-
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
@@ -23,7 +22,7 @@ type term struct {
 
 // commit applies ops atomically, unless the term has ended.
 func (t term) commit(ctx context.Context, ops ...tiers.Op) (tiers.Receipt, error) {
-	fenced := append([]tiers.Op{checkOp(t.znode)}, ops...)
+	fenced := append([]tiers.Op{steps.Check(t.znode)}, ops...)
 	return tiers.Do(ctx, t.tier, tiers.Txn{Session: t.session.ID(), Ops: fenced})
 }
 

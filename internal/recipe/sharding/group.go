@@ -142,8 +142,8 @@ func (m *Member) registration(status report) []byte {
 func (m *Member) depart(s *session.Session, id string) {
 	if self := &m.cfg.Self; self.Stateful && self.Grace == 0 {
 		seat := Seat{Record: Record{Endpoint: self.Endpoint}, Closed: true}
-		_, _ = tiers.Do(s.Context(), s.Tier(), tiers.Txn{Session: s.ID(),
-			Ops: []tiers.Op{setOp(m.cfg.assignmentsPath()+"/"+id, encode(seat))}})
+		_ = steps.ApplyInSession(s.Context(), s.Tier(), s.ID(),
+			steps.Set(m.cfg.assignmentsPath()+"/"+id, encode(seat)))
 	}
 }
 
@@ -171,9 +171,9 @@ func (m *Member) verifySpec(ctx context.Context, s *session.Session) error {
 	}
 	if m.verified && len(view.Data) == 0 {
 		// The group was deleted, and an instance has recreated the znode as the parent of a lock.
-		restore := setOp(query.Path, encode(spec))
+		restore := steps.Set(query.Path, encode(spec))
 		restore.Version = view.Stat.Version
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{restore}})
+		err := steps.Apply(ctx, t, restore)
 		if err != nil && !errors.Is(err, tiers.ErrBadVersion) {
 			return err
 		}

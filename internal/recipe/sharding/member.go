@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
-
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/logqueue"
@@ -237,7 +236,7 @@ func (m *Member) maintain(ctx context.Context, znode *ephemeral, status report) 
 		}
 		if data := m.registration(status); !bytes.Equal(data, written) {
 			written = nil // a failed write may have been applied
-			if err := znode.submit(ctx, setOp(znode.path, data)); err != nil {
+			if err := znode.submit(ctx, steps.Set(znode.path, data)); err != nil {
 				return false, err
 			}
 			written = data

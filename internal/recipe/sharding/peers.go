@@ -28,9 +28,7 @@ func decodeServed(data []byte) (s Served) {
 // znode, without which the write fails. It retries until ctx is done.
 func RecordReady(ctx context.Context, t tiers.Tier, held string, s Served) error {
 	return retry.Do(ctx, retry.Transient, func() error {
-		_, err := tiers.Do(ctx, t,
-			tiers.Txn{Ops: []tiers.Op{checkOp(held), setOp(steps.Parent(held), encode(s))}})
-		return err
+		return steps.Apply(ctx, t, steps.Check(held), steps.Set(steps.Parent(held), encode(s)))
 	})
 }
 

@@ -83,19 +83,5 @@ func (e *ephemeral) remove() {
 }
 
 func (e *ephemeral) submit(ctx context.Context, op tiers.Op) error {
-	_, err := tiers.Do(ctx, e.session.Tier(),
-		tiers.Txn{Session: e.session.ID(), Ops: []tiers.Op{op}})
-	return err
-}
-
-func checkOp(path string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
-}
-
-func setOp(path string, data []byte) tiers.Op {
-	return tiers.Op{Kind: tiers.OpSetData, Path: path, Data: data, Version: tiers.AnyVersion}
-}
-
-func deleteOp(path string) tiers.Op {
-	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
+	return steps.ApplyInSession(ctx, e.session.Tier(), e.session.ID(), op)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -53,7 +54,7 @@ func ReportExit(ctx context.Context, t tiers.Tier, release, host string, live Ma
 		Mode: tiers.Persistent, ACL: tiers.OpenACL}
 	var attempts retry.Attempts
 	err := attempts.Do(ctx, retry.Transient, func() error {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		err := steps.Apply(ctx, t, op)
 		if errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}

@@ -103,7 +103,7 @@ func ensure(ctx context.Context, t tiers.Tier, op tiers.Op, ancestors tiers.Inhe
 	op = WithParents(op, ancestors)
 	op.AutoCreate.Implicit = op.Version == tiers.Implicit
 	for {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		err := Apply(ctx, t, op)
 		if !errors.Is(err, tiers.ErrNoNode) {
 			return IgnoreExisting(ctx, t, op.Path, err)
 		}

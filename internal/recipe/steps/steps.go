@@ -91,12 +91,11 @@ func AnyoneMay(
 func Settle(
 	ctx context.Context, t tiers.Tier, session tiers.SessionID, path string, unknown error,
 ) error {
-	never := tiers.Op{Kind: tiers.OpDelete, Path: path + "/" + rand.Text(),
-		Version: tiers.AnyVersion}
+	never := Delete(path + "/" + rand.Text())
 	var attempts retry.Attempts
 	attempts.Record(ctx, unknown)
 	return attempts.Do(ctx, retry.Transient, func() error {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Session: session, Ops: []tiers.Op{never}})
+		err := ApplyInSession(ctx, t, session, never)
 		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
 			return nil // ACLs are checked when a txn is applied, so a denial is ordered too
 		}
@@ -119,8 +118,6 @@ func KeepUnknown(lost, err error) error {
 // Discard starts the deletion of an ephemeral znode that only this session can have created.
 func Discard(s *session.Session, path string) *cleanup.Task {
 	return cleanup.Start(s, path, func(ctx context.Context) error {
-		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
-			{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}}})
-		return err
+		return ApplyInSession(ctx, s.Tier(), s.ID(), Delete(path))
 	})
 }

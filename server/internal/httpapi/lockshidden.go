@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata/internal/batch"
+	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/locksurvey"
-
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
