@@ -151,16 +151,3 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	}
 	return nil
 }
-
-// retryWithSession runs an idempotent step until it succeeds, fails permanently, or ctx is done. If
-// the session expires, it continues with a new one.
-func (q *queue) retryWithSession(ctx context.Context, step func(*session.Session) error) error {
-	err := retry.Do(ctx, retry.Recoverable, func() error {
-		s, err := q.session(ctx)
-		if err != nil {
-			return err
-		}
-		return step(s)
-	})
-	return ctxerr.Add(ctx, err)
-}

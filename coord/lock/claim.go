@@ -137,7 +137,7 @@ func (c *claim) enter(ctx context.Context) error {
 			if err = tiers.AskAgain(ctx, err, &left); err == nil {
 				continue // the request was throttled by a rate limit
 			}
-			if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
+			if _, limited := errors.AsType[*tiers.LimitedError](err); limited {
 				return c.attempts.Explain(ctx, err)
 			}
 		}

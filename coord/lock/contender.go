@@ -68,7 +68,7 @@ func (c *contender) findPredecessor(ctx context.Context) (predecessor string, er
 	if err != nil {
 		return "", err
 	}
-	predecessor, found := c.queue.predecessor(children, c.names[0])
+	predecessor, found := nearestPredecessor(children, c.names[0], c.queue.waitsFor)
 	if !found {
 		c.lose(Deleted, nil)
 	}

@@ -47,16 +47,16 @@ func TestMutexPredecessorFollowsSequenceNumbers(t *testing.T) {
 		"_c_1-lock-0000000009": "b__lock__0000000004",
 		"a__lock__0000000010":  "_c_1-lock-0000000009",
 	} {
-		if got, found := mutexPredecessor(children, name); got != want || !found {
-			t.Errorf("mutexPredecessor(%s) = %s, %v, want %s", name, got, found, want)
+		if got, found := nearestPredecessor(children, name, isAny); got != want || !found {
+			t.Errorf("nearestPredecessor(%s) = %s, %v, want %s", name, got, found, want)
 		}
 	}
-	if _, found := mutexPredecessor(children, "c__lock__0000000011"); found {
-		t.Error("mutexPredecessor found a contender that is not in the queue")
+	if _, found := nearestPredecessor(children, "c__lock__0000000011", isAny); found {
+		t.Error("nearestPredecessor found a contender that is not in the queue")
 	}
-	hasWriter := anyOf(isWriter)
-	if hasWriter([]string{"note", "__lock__", "a__rlock__0000000003"}) || !hasWriter(children) {
-		t.Error("anyOf(isWriter) must be true only for the list with exclusive contenders")
+	readers := []string{"note", "__lock__", "a__rlock__0000000003", "b__rlock__0000000004"}
+	if got, _ := nearestPredecessor(readers, "b__rlock__0000000004", isWriter); got != "" {
+		t.Errorf("a reader waits for %s, want no predecessor without a writer", got)
 	}
 }
 

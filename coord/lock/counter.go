@@ -166,8 +166,7 @@ func (c *Counter) resolveOutcome(
 // unknownOutcomeError returns the error for a write whose outcome could not be determined.
 func unknownOutcomeError(unknown, cause error) error {
 	result := &tiers.UnknownOutcomeError{Cause: cause}
-	var known *tiers.UnknownOutcomeError
-	if errors.As(unknown, &known) {
+	if known, ok := errors.AsType[*tiers.UnknownOutcomeError](unknown); ok {
 		result.Write = known.Write
 	}
 	return result

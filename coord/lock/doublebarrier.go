@@ -283,11 +283,6 @@ func (c *claim) dropUnusedReady() {
 // participants returns the sorted children of a double barrier's znode, except for the "ready"
 // znode.
 func participants(children []string) []string {
-	return slices.Sorted(func(yield func(string) bool) {
-		for _, child := range children {
-			if child != readyName && !yield(child) {
-				return
-			}
-		}
-	})
+	return slices.DeleteFunc(slices.Sorted(slices.Values(children)),
+		func(child string) bool { return child == readyName })
 }

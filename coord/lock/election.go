@@ -8,12 +8,9 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,9 +29,7 @@ type Election struct{ queue queue }
 // NewElection returns the election at path. It does not contact the cluster. The [Identifier]
 // option is ignored, because the data passed to Campaign identifies the candidate.
 func NewElection(node Node, path string, opts ...Option) *Election {
-	o := newOptions(opts)
-	return &Election{queue{node: node, path: path, options: o, recipe: "an election",
-		name: o.mutexName, predecessor: mutexPredecessor}}
+	return &Election{newMutexQueue(node, path, newOptions(opts), "an election")}
 }
 
 // Campaign blocks until the caller is the leader. Cancellation and retries work as in
@@ -63,34 +58,12 @@ func (l *Leadership) Resign(ctx context.Context) error { return l.Release(ctx) }
 // done or the leadership ends. In the latter case the error wraps a [*LostError] or [ErrReleased].
 // If ctx is done first, the data may or may not have been set.
 func (l *Leadership) SetData(ctx context.Context, data []byte) error {
-	return l.claim.writing.do(ctx, func(ctx context.Context) error { return l.setData(ctx, data) })
-}
-
-func (l *Leadership) setData(ctx context.Context, data []byte) error {
-	c := l.claim
-	op := steps.Set(c.path(), append([]byte{}, data...))
-	both, stop := leasectx.Join(ctx, c.ctx)
-	defer stop()
-	var attempts retry.Attempts
-	for {
-		err := steps.ApplyInSession(both, c.tier, c.session.ID(), op)
-		if errors.Is(err, tiers.ErrNoNode) {
-			c.lose(Deleted, nil)
+	return l.claim.writing.do(ctx, func(ctx context.Context) error {
+		if err := l.claim.setData(ctx, append([]byte{}, data...)); err != nil {
+			return fmt.Errorf("set the leader's data: %w", err)
 		}
-		attempts.Record(ctx, err)
-		switch {
-		case err == nil:
-			return nil
-		case c.ctx.Err() != nil:
-			return fmt.Errorf("set the leader's data: %w", context.Cause(c.ctx))
-		case ctx.Err() != nil:
-			return attempts.Explain(ctx,
-				&tiers.OpError{Op: "set the leader's data at", Path: c.path(), Err: ctxerr.Of(ctx)})
-		case !retry.InSession(err):
-			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
-		}
-		_ = attempts.Backoff.Wait(both) // cancellation is detected in the next iteration
-	}
+		return nil
+	})
 }
 
 // Leader describes the current leader of an election. The zero value means that there is no leader.
@@ -112,22 +85,18 @@ func (l Leader) same(m Leader) bool {
 // but the leadership may change before the call returns, and the winning candidate may not yet know
 // that it has won.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
-	l, err := e.leader(ctx)
-	if err == nil && l.None() {
+	s, err := e.queue.session(ctx)
+	var first *head
+	if err == nil {
+		first, err = readHead(ctx, steps.Consistent(s.Tier()), e.queue.path, nil)
+	}
+	if err == nil && first == nil {
 		err = ErrNoLeader
 	}
 	if err != nil {
 		return Leader{}, fmt.Errorf("election %s: %w", e.queue.path, err)
 	}
-	return l, nil
-}
-
-func (e *Election) leader(ctx context.Context) (Leader, error) {
-	s, err := e.queue.session(ctx)
-	if err != nil {
-		return Leader{}, err
-	}
-	return firstContender(ctx, steps.Consistent(s.Tier()), e.queue.path, nil)
+	return first.leader(), nil
 }
 
 // Observe yields the current leader (the zero Leader if there is none) and then each change of the
@@ -139,29 +108,29 @@ func (e *Election) leader(ctx context.Context) (Leader, error) {
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return observe(ctx, &e.queue, Leader.same,
 		func(t tiers.Tier, wake notify.Signal) (Leader, error) {
-			return firstContender(ctx, t, e.queue.path, wake)
+			first, err := readHead(ctx, t, e.queue.path, wake)
+			return first.leader(), err
 		})
 }
 
-// session returns the node's session, after checking that the path is valid and that its tier
-// supports the recipe.
-func (q *queue) session(ctx context.Context) (*session.Session, error) {
-	if err := steps.CheckPath(q.path); err != nil {
-		return nil, err
-	}
-	s, err := q.node.Session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return s, q.checkRoute(s)
+// head is the znode of the first contender in a queue.
+type head struct {
+	path string
+	data []byte
+	stat tiers.Stat
 }
 
-// firstContender returns the contender at the head of the queue at dir, or the zero Leader if the
-// queue is empty. If wake is not nil, it sets a watch that signals wake when the result may have
-// changed.
-func firstContender(
-	ctx context.Context, t tiers.Tier, dir string, wake notify.Signal,
-) (Leader, error) {
+// leader describes h as the leader of an election. A nil h is the absence of a leader.
+func (h *head) leader() Leader {
+	if h == nil {
+		return Leader{}
+	}
+	return Leader{Path: h.path, Data: h.data, Token: int64(h.stat.Czxid), Session: h.stat.EphemeralOwner}
+}
+
+// readHead returns the first contender in the queue at dir, or nil if the queue is empty. If wake is
+// not nil, it sets a watch that signals wake when the result may have changed.
+func readHead(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal) (*head, error) {
 	watch := func(scope tiers.Scope) *tiers.WatchSpec {
 		if wake == nil {
 			return nil
@@ -172,12 +141,12 @@ func firstContender(
 	for {
 		view, err := t.Read(ctx, queueQuery(dir))
 		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-			return Leader{}, err
+			return nil, err
 		}
 		missing := err != nil
 		name := lowest(view.Children)
 		if name == "" && wake == nil {
-			return Leader{}, nil
+			return nil, nil
 		}
 		switch {
 		case name != "":
@@ -187,25 +156,22 @@ func firstContender(
 			view, err = t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
 				Watch: watch(tiers.ScopeData)})
 			if err == nil {
-				return Leader{
-					Path: path, Data: slices.Clone(view.Data), Token: int64(view.Stat.Czxid),
-					Session: view.Stat.EphemeralOwner,
-				}, nil
+				return &head{path, slices.Clone(view.Data), view.Stat}, nil
 			}
 		case missing:
 			if _, err = t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantStat,
 				Watch: watch(tiers.ScopeData)}); errors.Is(err, tiers.ErrNoNode) {
-				return Leader{}, nil
+				return nil, nil
 			}
 		default:
 			view, err = t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren,
 				Watch: watch(tiers.ScopeChildren)})
 			if err == nil && lowest(view.Children) == "" {
-				return Leader{}, nil
+				return nil, nil
 			}
 		}
 		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-			return Leader{}, err
+			return nil, err
 		}
 		// The queue changed between the two reads, so start over.
 	}

@@ -1,14 +1,12 @@
 package lock
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
@@ -27,9 +25,6 @@ const (
 	turnCheckInterval = 250 * time.Millisecond
 	maxTurnChecks     = 8
 )
-
-// permitBatchSize is the number of znodes whose metadata one request reads.
-const permitBatchSize = 1024
 
 // tryTurn acquires the semaphore's mutex, or fails with ErrHeld if that would wait for permits.
 func (s *Semaphore) tryTurn(ctx context.Context, weight int) (*Held, error) {
@@ -159,22 +154,14 @@ func (p *permitPool) count(
 			unverified = append(unverified, tiers.Part{Path: path, Want: tiers.WantStat})
 		}
 	}
-	for batch := range slices.Chunk(unverified, permitBatchSize) {
-		results := make([]tiers.PartResult, len(batch))
-		request := tiers.FollowParts(ctx, p.tier,
-			tiers.Query{Parts: batch, AtLeast: since, Prefix: true}, nil,
-			func(i int, v tiers.View, err error) { results[i] = tiers.PartResult{View: v, Err: err} })
-		if _, err := request.Wait(ctx); err != nil || ctx.Err() != nil {
-			return 0, cmp.Or(ctxerr.Of(ctx), err)
-		}
-		for i := range results {
-			switch r := &results[i]; {
-			case r.View.Stat.EphemeralOwner != 0, errors.Is(r.Err, tiers.ErrNoAuth):
-				p.verified[batch[i].Path] = true
-				used++
-			case r.Err != nil && !errors.Is(r.Err, tiers.ErrNoNode):
-				return 0, r.Err
-			}
+	query := tiers.Query{Parts: unverified, AtLeast: since, Prefix: true}
+	for i, r := range batch.Follow(ctx, p.tier, query) {
+		switch {
+		case r.View.Stat.EphemeralOwner != 0, errors.Is(r.Err, tiers.ErrNoAuth):
+			p.verified[unverified[i].Path] = true
+			used++
+		case batch.Failed(r.Err):
+			return 0, r.Err
 		}
 	}
 	return used, nil

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -25,10 +27,39 @@ type queue struct {
 	peek string
 	// name builds a contender's znode name, without the sequence number, from a unique ID.
 	name func(id string) string
-	// predecessor returns the child znode that the named contender must wait for, or "" if that
-	// contender has the lock. The boolean result is false if the contender is not among the
-	// children.
-	predecessor func(children []string, name string) (blocker string, found bool)
+	// waitsFor reports whether a contender must wait for an earlier one with the given mode.
+	waitsFor func(locknames.Mode) bool
+}
+
+// newMutexQueue returns the queue of a recipe whose contenders are those of a [Mutex].
+func newMutexQueue(node Node, path string, o options, recipe string) queue {
+	return queue{node: node, path: path, options: o, recipe: recipe, name: o.mutexName, waitsFor: isAny}
+}
+
+// session returns the node's session, after checking that the path is valid and that its tier
+// supports the recipe.
+func (q *queue) session(ctx context.Context) (*session.Session, error) {
+	if err := steps.CheckPath(q.path); err != nil {
+		return nil, err
+	}
+	s, err := q.node.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s, q.checkRoute(s)
+}
+
+// retryWithSession runs an idempotent step until it succeeds, fails permanently, or ctx is done. If
+// the session expires, it continues with a new one.
+func (q *queue) retryWithSession(ctx context.Context, step func(*session.Session) error) error {
+	err := retry.Do(ctx, retry.Recoverable, func() error {
+		s, err := q.session(ctx)
+		if err != nil {
+			return err
+		}
+		return step(s)
+	})
+	return ctxerr.Add(ctx, err)
 }
 
 // take joins the queue and blocks until the lock is granted.
@@ -40,11 +71,10 @@ func (q *queue) take(ctx context.Context) (*Held, error) {
 	return held, nil
 }
 
-// tryTake acquires the lock, or fails with ErrHeld instead of waiting. The given predicate reports
-// whether the existing contenders block the request.
-func (q *queue) tryTake(ctx context.Context, taken func(children []string) bool) (*Held, error) {
+// tryTake acquires the lock, or fails with ErrHeld instead of waiting.
+func (q *queue) tryTake(ctx context.Context) (*Held, error) {
 	// Check with a read first, which avoids a write in the common case that the lock is taken.
-	err := q.checkUnclaimed(ctx, taken)
+	err := q.checkUnclaimed(ctx)
 	var held *Held
 	if err == nil {
 		held, err = q.acquire(ctx, (*contender).checkGranted)
@@ -98,18 +128,22 @@ func (q *queue) acquire(
 	}
 }
 
-// checkUnclaimed reads the lock's current contenders, and returns ErrHeld if the given predicate
-// reports that they block the request.
-func (q *queue) checkUnclaimed(ctx context.Context, taken func(children []string) bool) error {
+// checkUnclaimed reads the lock's current contenders, and returns ErrHeld if one of them blocks
+// the request.
+func (q *queue) checkUnclaimed(ctx context.Context) error {
 	s, err := q.node.Session(ctx)
 	if err != nil {
 		return err
+	}
+	blocks := func(child string) bool {
+		mode, _ := locknames.Parse(child)
+		return q.waitsFor(mode)
 	}
 	view, err := steps.Consistent(s.Tier()).Read(ctx, queueQuery(q.path))
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
 		return nil
-	case err == nil && taken(view.Children):
+	case err == nil && slices.ContainsFunc(view.Children, blocks):
 		return fmt.Errorf("%s: %w", q.path, ErrHeld)
 	}
 	return err

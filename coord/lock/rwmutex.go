@@ -13,14 +13,11 @@ type RWMutex struct{ read, write queue }
 // NewRW returns the read-write lock at path. It does not contact the cluster.
 func NewRW(node Node, path string, opts ...Option) *RWMutex {
 	o := newOptions(opts)
-	q := queue{node: node, path: path, options: o, recipe: "a lock"}
+	q := newMutexQueue(node, path, o, "a lock")
 	m := &RWMutex{read: q, write: q}
 	m.read.name = func(id string) string { return o.rwName(id, "__rlock__", "__READ__") }
-	m.read.predecessor = func(children []string, name string) (string, bool) {
-		return nearestPredecessor(children, name, isWriter)
-	}
+	m.read.waitsFor = isWriter
 	m.write.name = func(id string) string { return o.rwName(id, "__lock__", "__WRIT__") }
-	m.write.predecessor = mutexPredecessor
 	return m
 }
 
@@ -38,7 +35,7 @@ func (m *RWMutex) RLock(ctx context.Context) (*Held, error) { return m.read.take
 
 // TryRLock is like RLock, but fails with [ErrHeld] if a writer holds the lock or is waiting for it.
 func (m *RWMutex) TryRLock(ctx context.Context) (*Held, error) {
-	return m.read.tryTake(ctx, anyOf(isWriter))
+	return m.read.tryTake(ctx)
 }
 
 // Lock acquires the lock for writing, after all earlier readers and writers have released it.
@@ -48,5 +45,5 @@ func (m *RWMutex) Lock(ctx context.Context) (*Held, error) { return m.write.take
 // TryLock is like Lock, but fails with [ErrHeld] if any contender holds the lock or is waiting for
 // it.
 func (m *RWMutex) TryLock(ctx context.Context) (*Held, error) {
-	return m.write.tryTake(ctx, anyOf(isAny))
+	return m.write.tryTake(ctx)
 }

@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
+	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // hold marks a granted lock as held, and starts enforcing options such as YieldAfter and Healthy.
@@ -161,6 +165,32 @@ func (c *claim) check(pending *chan error) error {
 		return err
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %v", errCheckTimeout, c.policy.every)
+	}
+}
+
+// setData replaces the data of the holder's znode. It retries transient errors until ctx is done or
+// the lock ends. The caller must hold c.writing.
+func (c *claim) setData(ctx context.Context, data []byte) error {
+	both, stop := leasectx.Join(ctx, c.ctx)
+	defer stop()
+	var attempts retry.Attempts
+	for {
+		err := steps.ApplyInSession(both, c.tier, c.session.ID(), steps.Set(c.path(), data))
+		if errors.Is(err, tiers.ErrNoNode) {
+			c.lose(Deleted, nil)
+		}
+		attempts.Record(ctx, err)
+		switch {
+		case err == nil:
+			return nil
+		case c.ctx.Err() != nil:
+			return context.Cause(c.ctx)
+		case ctx.Err() != nil:
+			return attempts.Explain(ctx, &tiers.OpError{Op: "write", Path: c.path(), Err: ctxerr.Of(ctx)})
+		case !retry.InSession(err):
+			return fmt.Errorf("write %s: %w", c.path(), err)
+		}
+		_ = attempts.Backoff.Wait(both) // cancellation is detected in the next iteration
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -140,12 +141,7 @@ func (c *Checker) enter(resource string, r *run) {
 func (c *Checker) leave(resource string, r *run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	left := c.running[resource][:0:0]
-	for _, other := range c.running[resource] {
-		if other != r {
-			left = append(left, other)
-		}
-	}
+	left := slices.DeleteFunc(c.running[resource], func(other *run) bool { return other == r })
 	c.running[resource] = left
 	if len(left) == 0 {
 		delete(c.running, resource)

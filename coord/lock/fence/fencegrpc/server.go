@@ -104,8 +104,7 @@ func do(
 
 // stale returns the *fence.StaleTokenError that err wraps, or nil.
 func stale(err error) *fence.StaleTokenError {
-	var s *fence.StaleTokenError
-	errors.As(err, &s)
+	s, _ := errors.AsType[*fence.StaleTokenError](err)
 	return s
 }
 
