@@ -66,7 +66,7 @@ func PutIf(
 	ctx context.Context, node Node, path string, value []byte, seen int64, message string,
 	as ...tiers.Identity,
 ) (tiers.Stat, error) {
-	t := &writer{node.Tier(), message, as}
+	t := newWriter(node, message, as)
 	for {
 		is, stat, err := currentVersion(ctx, node, path, as)
 		if err != nil {
@@ -77,23 +77,15 @@ func PutIf(
 		if !matches {
 			return tiers.Stat{}, &ChangedError{Path: path, Seen: seen, Is: is}
 		}
-		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: slices.Clone(value),
-			Version: stat.Version}
-		var r tiers.Receipt
 		if missing {
-			r, err = t.create(ctx, path, op.Data, t.own())
+			stat, err = t.create(ctx, path, slices.Clone(value))
 		} else {
-			r, err = t.do(ctx, op, steps.Unchanged(path, &stat))
+			stat, err = t.replace(ctx, path, slices.Clone(value), &stat)
 		}
-		switch {
-		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),
-			// lost a race; the next iteration reports the new version
-			errors.Is(err, tiers.ErrNodeExists):
-		case err != nil:
-			return tiers.Stat{}, err
-		default:
-			return r.Results[0].Stat, nil
+		if !steps.IsConflict(err) {
+			return stat, err
 		}
+		// Another client wrote first. The next iteration reports the new version.
 	}
 }
 

@@ -85,21 +85,7 @@ func readFullValue(ctx context.Context, node Node, path string, data []byte) ([]
 func Put(
 	ctx context.Context, node Node, path string, value []byte, message string, as ...tiers.Identity,
 ) (tiers.Stat, error) {
-	t := &writer{node.Tier(), message, as}
-	set := steps.Set(path, slices.Clone(value))
-	for {
-		r, err := t.do(ctx, set)
-		if errors.Is(err, tiers.ErrNoNode) {
-			r, err = t.create(ctx, path, set.Data, t.own())
-		}
-		switch {
-		case errors.Is(err, tiers.ErrNodeExists): // created concurrently; retry the update
-		case err != nil:
-			return tiers.Stat{}, err
-		default:
-			return r.Results[0].Stat, nil
-		}
-	}
+	return newWriter(node, message, as).put(ctx, path, slices.Clone(value))
 }
 
 // Rollback writes the data of an earlier version as a new version, and returns the new number. An
@@ -143,7 +129,7 @@ func rollback(
 	if message == "" {
 		message = fmt.Sprintf("rollback to version %d", number)
 	}
-	t := &writer{node.Tier(), message, as}
+	t := newWriter(node, message, as)
 	var attempts retry.Attempts
 	for {
 		now, err := versions.ReadLatest(ctx, node, versions.Newest(path, as...))
@@ -163,91 +149,16 @@ func rollback(
 		if deleted {
 			err = t.recreate(ctx, path, &old)
 		} else if err = revert.CheckOverwrite(ctx, t.asCaller(), path, &old); err == nil {
-			_, err = t.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: path, Data: old.Data,
-				Version: now.Stat.Version}, steps.Unchanged(path, &now.Stat))
+			_, err = t.replace(ctx, path, old.Data, &now.Stat)
 		}
 		switch {
 		case err == nil:
 			return last.Number + 1, nil
-		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),
-			errors.Is(err, tiers.ErrNodeExists): // lost a race with another writer; retry
-		default:
+		case !steps.IsConflict(err):
 			return 0, attempts.Explain(ctx, err)
 		}
 		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
 			return 0, fmt.Errorf("roll back %s: %w", path, err)
 		}
 	}
-}
-
-// writer writes configuration values with the caller's ACL identities, and stores a message in
-// their version history.
-type writer struct {
-	tier    tiers.Tier
-	message string
-	as      []tiers.Identity
-}
-
-// do applies op, together with the given checks where they are supported.
-func (w *writer) do(ctx context.Context, op tiers.Op, checks ...tiers.Op) (tiers.Receipt, error) {
-	return steps.PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
-		return w.doIf(ctx, checks, op)
-	})
-}
-
-// doIf applies op if the checks hold. It writes a value in chunks if necessary.
-func (w *writer) doIf(ctx context.Context, checks []tiers.Op, op tiers.Op) (tiers.Receipt, error) {
-	r, err := steps.DoIf(ctx, w.tier, checks,
-		tiers.Txn{Caller: w.as, Ops: []tiers.Op{op}, Note: w.message})
-	if !errors.Is(err, tiers.ErrTooLarge) {
-		return r, err
-	}
-	list := op.ACL
-	if list == nil || op.Inherit != tiers.InheritNone {
-		list = w.own()
-	}
-	stat, err := large.Put(ctx, w.tier, large.Write{
-		Path: op.Path, Value: op.Data, Version: op.Version, Missing: op.Kind == tiers.OpCreate,
-		Checks: checks, ACL: list, Caller: w.as, Note: w.message, Refused: err,
-	})
-	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
-}
-
-// own returns the ACL for a znode that the writer creates, or nil to derive it.
-func (w *writer) own() []tiers.ACL { return revert.CreatorACL(w.as) }
-
-// asCaller returns the tier with the writer's identities.
-func (w *writer) asCaller() tiers.Tier { return tiers.As(w.tier, w.as...) }
-
-func (w *writer) create(
-	ctx context.Context, path string, data []byte, list []tiers.ACL,
-) (tiers.Receipt, error) {
-	if err := steps.MakeParents(ctx, w.asCaller(), path); err != nil {
-		return tiers.Receipt{}, err
-	}
-	return w.do(ctx, steps.CreateWithACL(path, data, list))
-}
-
-// recreate restores a deleted znode from an earlier version, along with its missing parents.
-func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) error {
-	t := w.asCaller()
-	acl, err := revert.RecreateACL(ctx, t, w.as, path, old)
-	if err != nil {
-		return err
-	}
-	parents, err := revert.MissingParents(ctx, t, path, make(map[string]bool))
-	if err != nil {
-		return err
-	}
-	for _, parent := range parents {
-		parentACL, err := revert.ParentACL(ctx, t, w.as, parent)
-		if err != nil {
-			return err
-		}
-		if _, err := w.do(ctx, steps.CreateWithACL(parent, nil, parentACL)); err != nil {
-			return err
-		}
-	}
-	_, err = w.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: old.Data, ACL: acl})
-	return err
 }

@@ -67,14 +67,3 @@ func (v *Value[T]) cancelDownload() {
 		v.download = nil
 	}
 }
-
-// doLarge writes a value in chunks after it was rejected as too large for one transaction.
-func (c Change[T]) doLarge(
-	ctx context.Context, op tiers.Op, checks []tiers.Op, refused error,
-) (tiers.Receipt, error) {
-	stat, err := large.Put(ctx, c.v.tier, large.Write{
-		Path: op.Path, Value: op.Data, Version: op.Version, Missing: op.Kind == tiers.OpCreate,
-		Checks: checks, ACL: c.v.acl(), Note: c.message, Refused: refused,
-	})
-	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
-}

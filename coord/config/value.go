@@ -123,12 +123,7 @@ func (v *Value[T]) Load() T { return *v.current.Load() }
 
 // Err returns the reason why the result of Load may differ from the znode's current content, or nil
 // if it is up to date. The package documentation lists the possible errors.
-func (v *Value[T]) Err() error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_, err := v.known.errorState(v.path, time.Now(), v.staleAfter())
-	return err
-}
+func (v *Value[T]) Err() error { return v.Status().Err }
 
 // Status returns the value's freshness and its current error.
 func (v *Value[T]) Status() Status {

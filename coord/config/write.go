@@ -43,21 +43,13 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 	if err != nil {
 		return err
 	}
-	for {
-		begun := time.Now()
-		r, err := c.do(ctx, steps.Set(v.path, data))
-		if errors.Is(err, tiers.ErrNoNode) {
-			r, err = c.create(ctx, data)
-		}
-		switch {
-		case errors.Is(err, tiers.ErrNodeExists):
-			continue // created concurrently; retry the update
-		case err != nil:
-			return fmt.Errorf("set: %w", err)
-		}
-		v.written(data, &r.Results[0].Stat, begun)
-		return nil
+	begun := time.Now()
+	stat, err := c.writer().put(ctx, v.path, data)
+	if err != nil {
+		return fmt.Errorf("set: %w", err)
 	}
+	v.written(data, &stat, begun)
+	return nil
 }
 
 // Update performs an atomic read-modify-write. It calls f with the znode's current value, or with
@@ -134,21 +126,19 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 		v.watcher.Notify(tiers.Event{})
 		return true, nil
 	}
-	var r tiers.Receipt
+	var stat tiers.Stat
 	if missing {
-		r, err = c.create(ctx, data)
+		stat, err = c.writer().create(ctx, v.path, data)
 	} else {
-		r, err = c.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: v.path, Data: data,
-			Version: view.Stat.Version}, steps.Unchanged(v.path, &view.Stat))
+		stat, err = c.writer().replace(ctx, v.path, data, &view.Stat)
 	}
 	switch {
-	case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNodeExists),
-		errors.Is(err, tiers.ErrNoNode):
+	case steps.IsConflict(err):
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("update: %w", err)
 	}
-	v.written(data, &r.Results[0].Stat, begun)
+	v.written(data, &stat, begun)
 	return true, nil
 }
 
@@ -237,32 +227,13 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 	return data, nil
 }
 
-// do applies op, together with the given checks where they are supported.
-func (c Change[T]) do(ctx context.Context, op tiers.Op, checks ...tiers.Op) (tiers.Receipt, error) {
-	return steps.PreferChecks(checks, func(checks []tiers.Op) (tiers.Receipt, error) {
-		r, err := steps.DoIf(ctx, c.v.tier, checks, tiers.Txn{Ops: []tiers.Op{op}, Note: c.message})
-		if errors.Is(err, tiers.ErrTooLarge) {
-			return c.doLarge(ctx, op, checks, err)
-		}
-		return r, err
-	})
-}
-
-// acl returns the ACL to use if this Value creates its znode, or nil to derive it from the parent.
-func (v *Value[T]) acl() []tiers.ACL {
-	if len(v.identities) > 0 {
-		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
+// writer returns the writer for c. The Value's tier already carries its identities.
+func (c Change[T]) writer() *writer {
+	w := &writer{tier: c.v.tier, message: c.message}
+	if len(c.v.identities) > 0 {
+		w.acl = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
 	}
-	return nil
-}
-
-// create creates the znode and its missing parents.
-func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, error) {
-	v := c.v
-	if err := steps.MakeParents(ctx, v.tier, v.path); err != nil {
-		return tiers.Receipt{}, err
-	}
-	return c.do(ctx, steps.CreateWithACL(v.path, data, v.acl()))
+	return w
 }
 
 // written stores the result of a Set or Update, so that Load reflects it without waiting for a

@@ -84,7 +84,7 @@ func putWithTTL(
 		if guarded.missing && err != nil && steps.IgnoreExisting(ctx, t, path, err) == nil {
 			continue
 		}
-		if !c.isNone() || !isConflict(err) {
+		if !c.isNone() || !steps.IsConflict(err) {
 			return stat, err
 		}
 	}

@@ -78,7 +78,7 @@ func Update(
 			return stat, nil
 		}
 
-		if !isConflict(err) {
+		if !steps.IsConflict(err) {
 			return stat, opError(what, path, err)
 		}
 		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
@@ -86,14 +86,6 @@ func Update(
 				Err: fmt.Errorf("nothing was written: %w", err)}
 		}
 	}
-}
-
-// isConflict reports whether a conditional write was certainly not applied because another client
-// changed the znode.
-func isConflict(err error) bool {
-	// A custom tier can give any error as the cause of an unknown outcome.
-	return !errors.Is(err, tiers.ErrUnknownOutcome) && (errors.Is(err, tiers.ErrBadVersion) ||
-		errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists))
 }
 
 // getLatest is like Get, but is linearizable on readonly routes too, and reports a missing znode

@@ -88,7 +88,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			continue
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			lost = err
-		case lost == nil || isConflict(err): // an applied release would have failed at its record
+		case lost == nil || steps.IsConflict(err): // an applied release would have failed at its record
 			return Record{}, p.failure(ctx, err)
 		}
 		// Resending cannot apply the release twice, because the transaction fails if the znode that
@@ -226,23 +226,16 @@ func (p *Plan) parents(
 }
 
 func pathOf(err error) string {
-	var op *tiers.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*tiers.OpError](err); ok {
 		return op.Path
 	}
 	return ""
 }
 
-// isConflict reports whether a znode was not in the state that the transaction expects.
-func isConflict(err error) bool {
-	return errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) ||
-		errors.Is(err, tiers.ErrNodeExists)
-}
-
 // failure converts the error of a rejected transaction to a *ChangedError if concurrent writes
 // caused it.
 func (p *Plan) failure(ctx context.Context, err error) error {
-	if isConflict(err) {
+	if steps.IsConflict(err) {
 		changed, now := &ChangedError{Name: p.Name}, make([]tiers.Revision, len(p.Steps))
 		_ = steps.Each(len(now), func(i int) error {
 			now[i] = p.Steps[i].Before

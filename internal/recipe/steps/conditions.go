@@ -79,3 +79,11 @@ func SwapAfterFirst(
 		return Do(ctx, t, txn)
 	})
 }
+
+// IsConflict reports whether a conditional write was certainly not applied because another client
+// changed the znode.
+func IsConflict(err error) bool {
+	// A custom tier can give any error as the cause of an unknown outcome.
+	return !errors.Is(err, tiers.ErrUnknownOutcome) && (errors.Is(err, tiers.ErrBadVersion) ||
+		errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists))
+}

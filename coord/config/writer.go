@@ -1,0 +1,107 @@
+package config
+
+import (
+	"context"
+	"errors"
+
+	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/revert"
+	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// writer writes configuration values with the caller's ACL identities, and stores a message in
+// their version history.
+type writer struct {
+	tier    tiers.Tier
+	message string
+	as      []tiers.Identity
+	acl     []tiers.ACL // for a znode that the writer creates; if nil, it is derived
+}
+
+func newWriter(node Node, message string, as []tiers.Identity) *writer {
+	return &writer{node.Tier(), message, as, revert.CreatorACL(as)}
+}
+
+// put sets the data of the znode at path. It creates the znode and its parents if they are missing.
+func (w *writer) put(ctx context.Context, path string, data []byte) (tiers.Stat, error) {
+	for {
+		stat, err := w.do(ctx, steps.Set(path, data))
+		if errors.Is(err, tiers.ErrNoNode) {
+			stat, err = w.create(ctx, path, data)
+		}
+		if !errors.Is(err, tiers.ErrNodeExists) {
+			return stat, err
+		}
+		// The znode was created concurrently, so update it.
+	}
+}
+
+// replace sets the data of the znode at path, unless it has changed since old was read.
+func (w *writer) replace(
+	ctx context.Context, path string, data []byte, old *tiers.Stat,
+) (tiers.Stat, error) {
+	op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: data, Version: old.Version}
+	return w.do(ctx, op, steps.Unchanged(path, old))
+}
+
+// do applies op, together with the given checks where they are supported.
+func (w *writer) do(ctx context.Context, op tiers.Op, checks ...tiers.Op) (tiers.Stat, error) {
+	return steps.PreferChecks(checks, func(checks []tiers.Op) (tiers.Stat, error) {
+		return w.doIf(ctx, checks, op)
+	})
+}
+
+// doIf applies op if the checks hold. It writes a value in chunks if necessary.
+func (w *writer) doIf(ctx context.Context, checks []tiers.Op, op tiers.Op) (tiers.Stat, error) {
+	r, err := steps.DoIf(ctx, w.tier, checks,
+		tiers.Txn{Caller: w.as, Ops: []tiers.Op{op}, Note: w.message})
+	if err == nil {
+		return r.Results[0].Stat, nil
+	} else if !errors.Is(err, tiers.ErrTooLarge) {
+		return tiers.Stat{}, err
+	}
+	list := op.ACL
+	if list == nil || op.Inherit != tiers.InheritNone {
+		list = w.acl
+	}
+	return large.Put(ctx, w.tier, large.Write{
+		Path: op.Path, Value: op.Data, Version: op.Version, Missing: op.Kind == tiers.OpCreate,
+		Checks: checks, ACL: list, Caller: w.as, Note: w.message, Refused: err,
+	})
+}
+
+// asCaller returns the tier with the writer's identities.
+func (w *writer) asCaller() tiers.Tier { return tiers.As(w.tier, w.as...) }
+
+// create creates the znode at path and its missing parents.
+func (w *writer) create(ctx context.Context, path string, data []byte) (tiers.Stat, error) {
+	if err := steps.MakeParents(ctx, w.asCaller(), path); err != nil {
+		return tiers.Stat{}, err
+	}
+	return w.do(ctx, steps.CreateWithACL(path, data, w.acl))
+}
+
+// recreate restores a deleted znode from an earlier version, along with its missing parents.
+func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) error {
+	t := w.asCaller()
+	acl, err := revert.RecreateACL(ctx, t, w.as, path, old)
+	if err != nil {
+		return err
+	}
+	parents, err := revert.MissingParents(ctx, t, path, make(map[string]bool))
+	if err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		parentACL, err := revert.ParentACL(ctx, t, w.as, parent)
+		if err != nil {
+			return err
+		}
+		if _, err := w.do(ctx, steps.CreateWithACL(parent, nil, parentACL)); err != nil {
+			return err
+		}
+	}
+	_, err = w.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: old.Data, ACL: acl})
+	return err
+}
