@@ -177,8 +177,8 @@ var notInTable = []string{
 	"shard.Fail", "shard.Instance.Admit", "shard.Router.Guard", "agent.Agent.ReadErr",
 	// These return no error.
 	"coord.Node.MemberList", "coord.Node.Voters", "config.Reader.Concerned", "config.Reader.Report",
-	// These are deprecated names, or steps that only members and other calls run.
-	"lock.Lease.Look", "config.Reader.Tell", "release.Plan.Pack", "rollout.Steerer.Step",
+	// Only members and other calls run these steps.
+	"release.Plan.Pack", "rollout.Steerer.Step",
 }
 
 func TestContractTableCoversEveryBlockingCall(t *testing.T) {

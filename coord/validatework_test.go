@@ -27,8 +27,8 @@ func TestStoredRuleIsExemptFromRestrictionsOnNewRules(t *testing.T) {
 	if _, err := n.Put(ctx, path, text); !errors.Is(err, tiers.ErrBadValue) {
 		t.Errorf("Put of a changed rule = %v, want ErrBadValue", err)
 	}
-	if _, err := rules.Try(ctx, n, "/app", rule); !strings.Contains(fmt.Sprint(err), "pool.json") {
-		t.Errorf("Try of a changed rule = %v, want an error about pool.json", err)
+	if _, err := rules.Set(ctx, n, "/app", rule, rules.DryRun()); !strings.Contains(fmt.Sprint(err), "pool.json") {
+		t.Errorf("a dry run of a changed rule = %v, want an error about pool.json", err)
 	}
 
 	// Store the rule as a member of release 0.8.0 would.

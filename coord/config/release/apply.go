@@ -194,7 +194,7 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 		txn.Ops = append(txn.Ops, op)
 	}
 
-	for i := len(sorted) - 1; i >= 0; i-- { // delete children before their parents
+	for i := range slices.Backward(sorted) { // delete children before their parents
 		if s := &sorted[i]; s.Delete && s.Exists {
 			txn.Ops = append(txn.Ops,
 				tiers.Op{Kind: tiers.OpDelete, Path: s.Path, Version: s.version})

@@ -73,14 +73,7 @@ func (s *Step) Again() tiers.Op {
 func (s *Step) Unchanged() tiers.Op { return steps.Unchanged(s.Path, &tiers.Stat{Mzxid: s.mzxid}) }
 
 // Changes returns the number of paths that the plan changes.
-func (p *Plan) Changes() (n int) {
-	for i := range p.Steps {
-		if !p.Steps[i].Same() {
-			n++
-		}
-	}
-	return n
-}
+func (p *Plan) Changes() int { return len(p.Changed()) }
 
 // Prepare reads the current values and computes the changes that release r would make, without
 // writing anything. It fails if r is invalid or a read fails. It returns a [*ChangedError] if a

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -165,35 +166,34 @@ type Values struct {
 	Existed, Exists bool
 }
 
-// ValuesOf returns the values before and after a release, in the order of r.Changes. It returns the
-// same errors as [Value].
+// ValuesOf returns the values before and after a release, in the order of r.Changes. For a value that
+// is stored in chunks, it returns only the manifest that refers to them; config.At returns the
+// content. It fails with tiers.ErrNoRevision if a version is no longer retained.
 func ValuesOf(
 	ctx context.Context, t Tree, r *Record, as ...tiers.Identity,
 ) ([]Values, error) {
+	tier := tiers.As(t.Tier(), as...)
 	all := make([]Values, len(r.Changes))
 	return all, steps.Each(len(all), func(i int) (err error) {
 		c, v := &r.Changes[i], &all[i]
-		if v.Was, v.Existed, err = Value(ctx, t, c.Path, c.Before, as...); err == nil {
-			v.Is, v.Exists, err = Value(ctx, t, c.Path, c.After, as...)
+		if v.Was, v.Existed, err = valueAt(ctx, tier, c.Path, c.Before); err == nil {
+			v.Is, v.Exists, err = valueAt(ctx, tier, c.Path, c.After)
 		}
 		return err
 	})
 }
 
-// Value returns the content of path at the given version. exists is false if the path had no value
-// at that version. For a value that is stored in chunks, it returns the manifest that refers to
-// them; see large.Read.
-func Value(
-	ctx context.Context, t Tree, path string, number int64, as ...tiers.Identity,
+// valueAt returns the raw data of path at the given version. exists is false if the path had no
+// value at that version.
+func valueAt(
+	ctx context.Context, t tiers.Tier, path string, number int64,
 ) (value []byte, exists bool, err error) {
 	if number == None {
 		return nil, false, nil
 	}
-	v, err := t.Tier().Read(ctx, tiers.Query{
-		Path: path, Want: tiers.WantRevision, Revision: number, Caller: as, Fresh: true,
-	})
+	v, err := revert.ReadVersion(ctx, t, path, number)
 	if err != nil {
-		return nil, false, fmt.Errorf("version %d of %s: %w", number, path, err)
+		return nil, false, err
 	}
 	return v.Data, !v.History[0].Deleted, nil
 }

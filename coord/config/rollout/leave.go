@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -76,11 +76,9 @@ func leave(ctx context.Context, t tiers.Tier, in *stage.Release, host string) (b
 		if len(waiting) == 0 || time.Now().After(deadline) {
 			return left, nil
 		}
-		select {
-		case <-time.After(leavePoll):
-		case <-ctx.Done():
+		if err := retry.Sleep(ctx, leavePoll); err != nil {
 			return left, fmt.Errorf("wait for the heartbeats of %q in staged release %s: %w",
-				host, in.Name, ctxerr.Of(ctx))
+				host, in.Name, err)
 		}
 	}
 }

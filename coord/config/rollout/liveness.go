@@ -40,7 +40,7 @@ type reporter struct {
 	zxid tiers.Zxid // zxid of the last write
 	left bool       // the sender has declared a planned exit
 
-	seen time.Duration // when the controller first read that write, in course.now time
+	seen time.Duration // when the controller first read that write, in releaseState.now time
 	// unverified is true if the heartbeat already existed when this controller first read the
 	// heartbeats, so that its age is unknown.
 	unverified bool

@@ -12,9 +12,9 @@ import (
 )
 
 // ValuesOf returns, for each path that a rollout changes, the current value and the new value that
-// canaries use. A value that is stored in chunks is returned as its manifest; see large.Read. The
-// caller needs read permission on the paths. It returns [ErrState] if the rollout has ended, which
-// discards the canaries' values.
+// canaries use. A value that is stored in chunks is returned as the manifest that refers to them.
+// The caller needs read permission on the paths. It returns [ErrState] if the rollout has ended,
+// which discards the canaries' values.
 func ValuesOf(ctx context.Context, t Tree, r *Record) ([]release.Values, error) {
 	if r.State.Ended() {
 		return nil, fmt.Errorf("read the values of staged release %s: %w", r.Name, ErrState)

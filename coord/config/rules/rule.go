@@ -6,7 +6,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/recipe/validation"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // Rule is a validation rule for configuration values. A value must satisfy every field that is set.
@@ -66,12 +65,6 @@ func (r *Rule) encode() ([]byte, error) {
 	return b, nil
 }
 
-// Decode parses a rule in the form in which its znode stores it.
-func Decode(data []byte) (r Rule, err error) {
-	err = validation.Decode(data, &r)
-	return r, err
-}
-
 func (r *Rule) toInternal() validation.Rule {
 	rule := validation.Rule{Format: document.Format(r.Format), Schema: r.Schema}
 	for _, c := range r.Checks {
@@ -97,10 +90,4 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 // Check validates a value for path. It returns a *tiers.ValueError if the rule rejects the value.
 func (c *Checker) Check(path string, value []byte) error {
 	return c.compiled.Check(&validation.Value{Path: path, Data: value}, new(validation.Budget))
-}
-
-// TooLarge returns the error for a value of the given size that exceeds [MaxValue]. Every rule
-// rejects such values. prefix is the path of the rule.
-func TooLarge(prefix string, size int64) *tiers.ValueError {
-	return validation.TooLarge(prefix, size)
 }

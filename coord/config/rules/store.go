@@ -117,12 +117,8 @@ func Set(
 // version of a rule. To mark that version as enforced, it creates and deletes a child of the rule's
 // znode: a rule counts as enforced once the znode's Pzxid is later than its Mzxid.
 func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) error {
-	wait := time.NewTimer(propagationDelay)
-	defer wait.Stop()
-	select {
-	case <-wait.C:
-	case <-ctx.Done():
-		return ctxerr.Of(ctx)
+	if err := retry.Sleep(ctx, propagationDelay); err != nil {
+		return err
 	}
 	child := path + "/known"
 	_, err := steps.Swap(ctx, t, tiers.Txn{Ops: []tiers.Op{
@@ -134,18 +130,6 @@ func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) e
 		return fmt.Errorf("another client modified the validation rule at the same time: %w", err)
 	}
 	return err
-}
-
-// Try returns the values at and below prefix that a rule would reject, skipping znodes that the
-// caller may not read. It changes nothing. It fails if the rule is invalid, with strata.ErrContract
-// on eventual routes, and with the errors of data.Watch.
-func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, err error) {
-	c, err := compileCandidate(ctx, t, prefix, r)
-	if err != nil {
-		return nil, err
-	}
-	bad, _, err = checkExisting(ctx, t, prefix, c)
-	return bad, err
 }
 
 // compileCandidate compiles a rule as a member does when the rule is written: the restrictions on
@@ -197,7 +181,7 @@ func checkExisting(
 		}
 		switch n := int(event.Stat.DataLength); {
 		case n > MaxValue:
-			err = TooLarge(prefix, int64(n))
+			err = validation.TooLarge(prefix, int64(n))
 		case event.Value == nil:
 			err = &tiers.ValueError{Reason: "the value is stored in chunks, so the validation rule cannot check it"}
 		default:
@@ -222,7 +206,7 @@ func Get(ctx context.Context, t Tree, prefix string) (Stored, error) {
 func stored(prefix string, record []byte, stat *tiers.Stat) (s Stored, err error) {
 	s = Stored{Prefix: prefix, Changed: time.UnixMilli(stat.Mtime),
 		Enforced: stat.Pzxid > stat.Mzxid}
-	if s.Rule, err = Decode(record); err != nil {
+	if err := validation.Decode(record, &s.Rule); err != nil {
 		return s, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return s, nil
