@@ -85,7 +85,7 @@ func putLarge(
 	ctx context.Context, t tiers.Tier, path string, value []byte, c options, refused error,
 ) (tiers.Stat, error) {
 	stat, err := large.Put(ctx, t, large.Write{
-		Path: path, Value: value, Version: c.version, Missing: c.missing, Checks: c.checks(),
+		Path: path, Value: value, Version: c.version, Missing: c.missing, Checks: c.checks,
 		Refused: refused,
 	})
 	if err == nil {

@@ -25,7 +25,7 @@ type options struct {
 	listing
 	missingOK bool
 	recursive bool
-	onFresh   *func(time.Time) // a pointer keeps the type comparable
+	onFresh   func(time.Time)
 }
 
 // Recursive applies the operation to all descendants of the path.
@@ -62,7 +62,7 @@ const (
 func (o *options) validate(what string, allowed accepts) error {
 	var problem string
 	switch {
-	case allowed&acceptsComparison == 0 && (o.version != tiers.AnyVersion || o.zxids != nil):
+	case allowed&acceptsComparison == 0 && (o.version != tiers.AnyVersion || o.checks != nil):
 		problem = "version and zxid conditions apply only to Put, Delete and Check"
 	case allowed&acceptsMissing == 0 && o.missing:
 		problem = "IfMissing applies only to Put and Check"
@@ -78,7 +78,7 @@ func (o *options) validate(what string, allowed accepts) error {
 		problem = "Recursive applies only to the functions Delete and Watch"
 	case allowed&acceptsOnFresh == 0 && o.onFresh != nil:
 		problem = "OnFresh applies only to Watch"
-	case o.missing && o.zxids != nil:
+	case o.missing && o.checks != nil:
 		problem = "IfMissing cannot be combined with a zxid condition"
 	case o.expires && (o.ttl <= 0 || o.ttl > tiers.MaxTTL):
 		problem = fmt.Sprintf("the TTL is %v, want more than 0 and at most %v", o.ttl, tiers.MaxTTL)

@@ -78,7 +78,7 @@ func putWithTTL(
 		}
 
 		guarded := c
-		guarded.zxids = new(slices.Concat(c.checks(), z.guard))
+		guarded.checks = slices.Concat(c.checks, z.guard)
 		guarded.missing = c.isNone() && !z.exists
 		stat, err := put(ctx, t, path, value, guarded)
 		if guarded.missing && err != nil && steps.IgnoreExisting(ctx, t, path, err) == nil {

@@ -101,7 +101,7 @@ func (s *step) explain(err error) error {
 	case s.kind == stepGet && errors.Is(err, tiers.ErrTooLarge):
 		return fmt.Errorf("%w: split the transaction", err)
 	case errors.Is(err, tiers.ErrTooLarge):
-		if size := (*tiers.TooLargeError)(nil); errors.As(err, &size) {
+		if size, ok := errors.AsType[*tiers.TooLargeError](err); ok {
 			err = size // an agent attributes the error to the first operation
 		}
 		return fmt.Errorf("%w: split the transaction, or write large values with data.Put", err)
@@ -175,7 +175,7 @@ func (p *plan) addStep(s *step) error {
 	default:
 		op.Kind = tiers.OpCheck
 	}
-	p.ops = append(append(p.ops, s.checks()...), op)
+	p.ops = append(append(p.ops, s.checks...), op)
 	return nil
 }
 

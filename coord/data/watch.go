@@ -101,10 +101,7 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 		w := &watch{
 			tree: t, tier: t.Tier(), top: path, deep: o.recursive, yield: yield,
 			changes: newChanges(path, o.recursive), known: make(map[string]version), round: 1,
-			hidden: make(map[string]bool),
-		}
-		if o.onFresh != nil {
-			w.onFresh = *o.onFresh
+			hidden: make(map[string]bool), onFresh: o.onFresh,
 		}
 		defer w.stopReading()
 		err := w.followUntilClosed(ctx)

@@ -21,7 +21,7 @@ import (
 // nothing changes. Each time is later than the previous one. The calls stop while the node has no
 // contact with a quorum. They run on the consumer's goroutine, between groups of events, so they
 // also reveal a slow consumer.
-func OnFresh(f func(asOf time.Time)) Option { return func(o *options) { o.onFresh = &f } }
+func OnFresh(f func(asOf time.Time)) Option { return func(o *options) { o.onFresh = f } }
 
 // reportFresh passes asOf to the application, unless it has received that time or a later one. A
 // partitioned member's estimate for an eventual route advances once it has given up on its peers, so

@@ -22,6 +22,8 @@ func (s anonymousReader) Alone() bool { return tiers.Alone(steps.NodeOf(s.Reader
 // ReadyErr lets a watcher detect an outage.
 func (s anonymousReader) ReadyErr() error { return steps.OutageErr(s.Reader) }
 
+var _ steps.ReadinessReporter = anonymousReader{}
+
 // public is a tier that hides znodes that are not world-readable. Its watch events may still
 // concern such znodes, but a discovery.Watcher uses an event's data only if the znode is
 // world-readable.
