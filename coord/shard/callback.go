@@ -118,13 +118,9 @@ func ReadPeers(ctx context.Context) (Peers, error) {
 		return Peers{}, fmt.Errorf("read the peers of shard %d of %s: %w", c.shard,
 			c.instance.path, err)
 	}
-	peers := Peers{Primary: endpointOf(stored.Primary), Token: stored.Token,
-		LastPrimary: endpointOf(stored.Last.Endpoint), LastToken: stored.Last.Token}
-	for _, e := range stored.Loaded {
-		peers.Loaded = append(peers.Loaded, endpointOf(e))
-	}
-	for _, e := range stored.Loading {
-		peers.Loading = append(peers.Loading, endpointOf(e))
-	}
-	return peers, nil
+	return Peers{
+		Primary: endpointOf(stored.Primary), Token: stored.Token,
+		LastPrimary: endpointOf(stored.Last.Endpoint), LastToken: stored.Last.Token,
+		Loaded: endpointsOf(stored.Loaded), Loading: endpointsOf(stored.Loading),
+	}, nil
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/recipe/steps"
@@ -88,10 +87,7 @@ type ShardError struct {
 }
 
 // StalledOn reports whether r.Stalled contains the shard.
-func (r *Record) StalledOn(shard int) bool {
-	_, found := slices.BinarySearch(r.Stalled, shard)
-	return found
-}
+func (r *Record) StalledOn(shard int) bool { return contains(r.Stalled, shard) }
 
 // MaxTimeout limits the timeouts in a [Record].
 const MaxTimeout = 24 * time.Hour
