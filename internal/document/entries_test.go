@@ -72,6 +72,8 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"script", "k:\n- e: |\n    a # b\n    \t{c:d}\n\n    # it's\n  z: {a:b}\n", "k=[[e=<a # b\n\t{c:d}\n\n# it's> z=[a=<b>]]]"},
 	{"script in a list", "k:\n  - >\n   a\n   *b\n  - {a:b}\n", "k=[<a *b> [a=<b>]]"},
 	{"continued value", "k: a\n  'b\n  *c\nz: {a:b}", "k=<a 'b *c> z=[a=<b>]"},
+	{"comment below a value", "k: v\n  # Z\x1b\nz: 1", "k=<v> z=<1>"},
+	{"value below its key in brackets", "k: {a:\n  h:1}", "k=[a=<h:1>]"},
 	{"continued quote", "k: \"a\n  # b\"", "k=<a # b>"},
 	{"value below its key", "k:\nv\nl:\n[a]\nm: # c\n  w\n", "k=<v> l=[<a>] m=<w>"},
 	{"comments in any encoding", "# Z\xfcrich \x1b\u0085x\nk: v # \u2028z: 1", "k=<v>"},
@@ -100,6 +102,23 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 		if got := fmt.Sprint(err); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%q: ParseEntries = %v, want %q and no password", text, err, want)
 		}
+	}
+}
+
+func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {
+	n := lastEntry(t, "j: 1\nk:\n  - true\n  - 'true'\n  - True\n  - 1\n  - ~\n  - [a]").Value
+	var kinds []Kind
+	for _, item := range n.Items {
+		kinds = append(kinds, item.Kind)
+	}
+	if want := []Kind{Bool, String, String, String, Null, List}; !slices.Equal(kinds, want) {
+		t.Errorf("kinds = %v, want %v", kinds, want)
+	}
+	if n.Line != 2 {
+		t.Errorf("Line = %d, want 2", n.Line)
+	}
+	if _, err := n.Texts(); !strings.Contains(fmt.Sprint(err), "line 8") {
+		t.Errorf("Texts = %v, want an error for the list in line 8", err)
 	}
 }
 

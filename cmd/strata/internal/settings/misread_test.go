@@ -181,3 +181,16 @@ func TestFileWithAmbiguousEntriesIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestFaultyAnchorOrAliasOfDataDirIsKeptIfItHasData(t *testing.T) {
+	platform.SkipOnWindows(t, "a directory cannot be named *")
+	for file, old := range map[string]string{
+		"data-dir: *unknown": "*", "data-dir: &empty": "&", "data-dir: !a{b data": "!a{b",
+	} {
+		t.Chdir(t.TempDir())
+		storeMember(t, mkdir(t, old))
+		if s, _, err := parse(t, file); err != nil || s.DataDir != old {
+			t.Errorf("%q: data directory = %q, %v; want %q", file, s.DataDir, err, old)
+		}
+	}
+}
