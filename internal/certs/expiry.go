@@ -14,13 +14,11 @@ import (
 // latest expiry among them, so a CA that has been rotated out is ignored. Otherwise any CA may be
 // in use, and ca is the earliest expiry in the bundle.
 func Expiry(chain [][]byte, bundle []byte) (cert, ca time.Time) {
-	var own []*x509.Certificate
-	for _, der := range chain {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			own = append(own, c)
-			cert = earlier(cert, c.NotAfter)
-		}
+	own := chainOf(chain)
+	for _, c := range own {
+		cert = earlier(cert, c.NotAfter)
 	}
+
 	var issuer time.Time
 	for block, rest := pem.Decode(decodeText(bundle)); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)

@@ -10,8 +10,9 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/internal/textfile"
@@ -130,15 +131,7 @@ func readToken(path string) (string, error) {
 
 // verify verifies the local certificate for one usage, as a peer would.
 func (p *Pair) verify(usage x509.ExtKeyUsage) error {
-	between := x509.NewCertPool()
-	for _, der := range p.Own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(c)
-		}
-	}
-	_, err := p.Own.Leaf.Verify(x509.VerifyOptions{
-		Roots: p.CA, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage},
-	})
+	_, err := verifyChain(p.Own.Leaf, chainOf(p.Own.Certificate[1:]), p.CA, usage)
 	return err
 }
 
@@ -187,8 +180,7 @@ type Source struct {
 	reloadErr func() error // nil if the credentials are fixed
 	log       *slog.Logger
 
-	mu     sync.Mutex
-	warned time.Time // when the last expiry warning was logged; guarded by mu
+	expiryWarning rate.Sometimes
 }
 
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
@@ -208,7 +200,8 @@ func Follow(f Files, role Role, log *slog.Logger) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Source{get: v.Get, reloadErr: v.ReloadErr, log: log}, nil
+	return &Source{get: v.Get, reloadErr: v.ReloadErr, log: log,
+		expiryWarning: rate.Sometimes{Interval: remindEvery}}, nil
 }
 
 // Fixed returns a Source that always provides p.
@@ -233,20 +226,11 @@ const (
 
 // current returns the current credentials, and logs a warning if the certificate expires soon.
 func (s *Source) current() *Pair {
-	p, now := s.get(), time.Now()
-	if p.Own.Leaf == nil {
-		return p
-	}
-	if until := p.Own.Leaf.NotAfter; until.Sub(now) < ExpiryNotice {
-		s.mu.Lock()
-		quiet := !s.warned.IsZero() && now.Sub(s.warned) < remindEvery
-		if !quiet {
-			s.warned = now
-		}
-		s.mu.Unlock()
-		if !quiet {
-			s.log.Warn("the peer TLS certificate expires soon: renew it with \"strata ca --renew\"", "until", until)
-		}
+	p := s.get()
+	if c := p.Own.Leaf; c != nil && time.Until(c.NotAfter) < ExpiryNotice {
+		s.expiryWarning.Do(func() {
+			s.log.Warn("the peer TLS certificate expires soon: renew it with \"strata ca --renew\"", "until", c.NotAfter)
+		})
 	}
 	return p
 }

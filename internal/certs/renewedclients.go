@@ -72,16 +72,17 @@ func (s *Source) verifyPresented(chain [][]byte) ([][]*x509.Certificate, error) 
 				shortSubject(c), maxRSABits)
 		}
 	}
-	chains, err := verifyClient(parsed[0], parsed[1:], s.get().CA)
+	chains, err := verifyChain(parsed[0], parsed[1:], s.get().CA, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, err
 	}
 	return chains, s.Verify(tls.ConnectionState{VerifiedChains: chains})
 }
 
-// verifyClient returns the chains through which leaf is currently valid for a client.
-func verifyClient(
+// verifyChain returns the chains through which leaf is currently valid for a usage.
+func verifyChain(
 	leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool,
+	usage x509.ExtKeyUsage,
 ) ([][]*x509.Certificate, error) {
 	between := x509.NewCertPool()
 	for _, x := range intermediates {
@@ -89,7 +90,7 @@ func verifyClient(
 	}
 	return leaf.Verify(x509.VerifyOptions{
 		Roots: roots, Intermediates: between,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 }
 
@@ -116,7 +117,7 @@ func (m *Monitor) reverifyChains(roots *x509.CertPool) {
 
 	for conn, c := range due {
 		// The last certificate came from the previous roots, so the client need not present it.
-		chains, err := verifyClient(c.chain[0], c.chain[1:len(c.chain)-1], roots)
+		chains, err := verifyChain(c.chain[0], c.chain[1:len(c.chain)-1], roots, x509.ExtKeyUsageClientAuth)
 		if err != nil {
 			continue
 		}

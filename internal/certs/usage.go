@@ -68,7 +68,7 @@ func CheckReplacement(file string, inUse, next *tls.Certificate) error {
 		return lacksUsage(file, usage)
 	}
 	now := time.Now()
-	switch old, c := chainOf(inUse), chainOf(next); {
+	switch old, c := chainOf(inUse.Certificate), chainOf(next.Certificate); {
 	case len(old) == 0 || len(c) == 0 || now.Before(old[0].NotBefore) || now.After(old[0].NotAfter):
 	case now.Before(c[0].NotBefore):
 		return notYetValid(file, c[0])
@@ -79,9 +79,9 @@ func CheckReplacement(file string, inUse, next *tls.Certificate) error {
 	return nil
 }
 
-// chainOf returns the certificates of own that can be parsed.
-func chainOf(own *tls.Certificate) (chain []*x509.Certificate) {
-	for _, der := range own.Certificate {
+// chainOf returns the certificates in DER that can be parsed.
+func chainOf(all [][]byte) (chain []*x509.Certificate) {
+	for _, der := range all {
 		if c, err := x509.ParseCertificate(der); err == nil {
 			chain = append(chain, c)
 		}
@@ -92,7 +92,7 @@ func chainOf(own *tls.Certificate) (chain []*x509.Certificate) {
 // permits reports whether own and its issuers in the same file allow an extended key usage.
 func permits(own *tls.Certificate, usage x509.ExtKeyUsage) bool {
 	var previous *x509.Certificate
-	for _, c := range chainOf(own) {
+	for _, c := range chainOf(own.Certificate) {
 		if previous != nil && previous.CheckSignatureFrom(c) != nil {
 			continue // an unrelated certificate in a bundle
 		}

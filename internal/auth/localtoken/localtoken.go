@@ -31,6 +31,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // Header is the response header in which the admin listener names its token file to local clients.
@@ -149,12 +151,7 @@ func (t *Token) Write() error {
 	t.stopRetrying = func() { cancel(); <-done }
 	go func() {
 		defer close(done)
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(retryInterval):
-			}
+		for retry.Sleep(ctx, retryInterval) == nil {
 			if t.writeFile() == nil {
 				return
 			}
