@@ -174,8 +174,8 @@ func (r *checkResult) Write(b []byte) (int, error) {
 
 // rejected reports whether the command exited with a failure, as opposed to being killed.
 func (r *checkResult) rejected() bool {
-	var exit *exec.ExitError
-	return errors.As(r.err, &exit) && exit.Exited()
+	exit, ok := errors.AsType[*exec.ExitError](r.err)
+	return ok && exit.Exited()
 }
 
 func (s *Syncer) runCheck(ctx context.Context, target, candidate string) *checkResult {

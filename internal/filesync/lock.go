@@ -19,14 +19,9 @@ var errLocked = errors.New("another process is syncing this file")
 // hasUnfinishedUpdate reports whether a sidecar records an update that is in progress in another
 // process, or that was interrupted.
 func (s *Syncer) hasUnfinishedUpdate() bool {
-	for _, f := range s.files {
-		for _, kind := range []string{backupSidecar, absentSidecar, reloadSidecar} {
-			if fileExists(sidecarPath(f.File, kind)) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.files, func(f *managedFile) bool {
+		return hasBackup(f.File) || fileExists(sidecarPath(f.File, reloadSidecar))
+	})
 }
 
 // lock keeps other processes from updating the files until unlock is called. Otherwise they would

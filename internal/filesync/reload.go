@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,13 +19,9 @@ const maxPIDFileRead = 4 << 10
 // reload makes the service load the changed files and any files whose reload is pending. Canceling
 // ctx kills the reload command, so callers derive it with withGrace.
 func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
-	include := make(map[string]bool)
-	for _, file := range changed {
-		include[file] = true
-	}
 	var files []string
 	for _, f := range s.files {
-		if include[f.File] || s.locked && fileExists(sidecarPath(f.File, reloadSidecar)) {
+		if slices.Contains(changed, f.File) || s.locked && fileExists(sidecarPath(f.File, reloadSidecar)) {
 			files = append(files, f.File)
 		}
 	}

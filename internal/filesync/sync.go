@@ -1,6 +1,5 @@
 // Package filesync keeps local files in sync with znode values and templates. It implements "strata
-// config sync" and the --sync flag. It is a low-level package: most applications should use those
-// commands, or bind values with package coord/config.
+// config sync" and the --sync flag.
 //
 // Create a [Syncer] with [New]. Then call [Syncer.Sync] to update the files once, [Syncer.Follow]
 // to keep them updated, or [Syncer.Diff] to preview the changes.
