@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/auth/identity"
@@ -54,6 +56,14 @@ func ReadLogin(file string) (who tiers.Identity, password string, err error) {
 type passwordSender interface {
 	Login(who tiers.Identity, password string) (logout func())
 }
+
+var (
+	_ passwordSender       = (*agent.Agent)(nil)
+	_ passwordSender       = (*coord.Node)(nil)
+	_ tiers.QuorumReporter = loggedIn{}
+	_ tiers.CacheBypasser  = (*ownerTier)(nil)
+	_ tiers.Feeder         = (*ownerTier)(nil)
+)
 
 // LogIn returns a tier that sends requests to t as the user in the given USER:PASSWORD file, and
 // that user's identity. The file is reloaded when it changes. Without a file, LogIn returns t.

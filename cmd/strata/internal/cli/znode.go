@@ -69,11 +69,15 @@ func (c *ZnodeCommand) Run(
 		c.Who, c.Member = who, a.Member()
 		err = do(ShowProgress(ctx, cmd.ErrOrStderr(), cmd.Name()), t, cmd, args)
 		if errors.Is(err, tiers.ErrNoNode) {
-			PrintError(cmd.ErrOrStderr(), err)
-			return ExitNotFound
+			return Fail(cmd, ExitNotFound, err)
 		}
 		return err
 	}
+}
+
+// Print prints v as JSON, or else text, as --output selects.
+func (c *ZnodeCommand) Print(cmd *cobra.Command, v any, text string) error {
+	return PrintAs(cmd.OutOrStdout(), c.Output, v, text)
 }
 
 // ZnodeRecord is the JSON output for a znode or a watch event.
@@ -121,8 +125,7 @@ func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
 // WithValue adds the value to r, in base64 if it is not valid UTF-8, and returns r.
 func (r *ZnodeRecord) WithValue(value []byte) *ZnodeRecord {
 	if utf8.Valid(value) {
-		text := string(value)
-		r.Value = &text
+		r.Value = new(string(value))
 	} else {
 		r.ValueBase64 = value
 	}

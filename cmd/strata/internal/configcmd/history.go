@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -96,12 +97,12 @@ func newConfigGet() *cobra.Command {
 		) error {
 			if version < 0 {
 				value, stat, err := data.Get(ctx, t, args[0])
-				if err == nil && c.Output == "json" {
-					return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0],
-						&stat).WithValue(value))
-				}
 				if err != nil {
 					return err
+				}
+				if c.Output == "json" {
+					return cli.PrintJSONLine(cmd.OutOrStdout(),
+						cli.NewZnodeRecord(args[0], &stat).WithValue(value))
 				}
 				return cli.PrintText(cmd.OutOrStdout(), string(value))
 			}
@@ -136,13 +137,10 @@ deleted.`,
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
 			list, err := config.Log(ctx, t, args[0])
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(), confighttp.LogOf(args[0], list))
 			}
-			return cli.PrintText(cmd.OutOrStdout(), logText(list))
+			return c.Print(cmd, confighttp.LogOf(args[0], list), logText(list))
 		}),
 	})
 }
@@ -160,13 +158,10 @@ N to the one before it. Text is shown as a unified diff, and binary data as a su
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
 			d, err := diffVersions(ctx, t, args)
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(), d)
 			}
-			return cli.PrintText(cmd.OutOrStdout(), d.Diff)
+			return c.Print(cmd, d, d.Diff)
 		}),
 	})
 }
@@ -220,13 +215,10 @@ func newConfigShow() *cobra.Command {
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
 			s, err := showVersion(ctx, t, args)
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(), s)
 			}
-			return cli.PrintText(cmd.OutOrStdout(), s.text)
+			return c.Print(cmd, s, s.text)
 		}),
 	})
 }
@@ -251,10 +243,8 @@ func showVersion(ctx context.Context, t data.Tree, args []string) (s shownVersio
 		if err != nil {
 			return s, err
 		}
-		for i < len(list) && list[i].Number != n {
-			i++
-		}
-		if i == len(list) {
+		i = slices.IndexFunc(list, func(r tiers.Revision) bool { return r.Number == n })
+		if i < 0 {
 			return s, fmt.Errorf("version %d of %s: %w", n, args[0], tiers.ErrNoRevision)
 		}
 	}
@@ -297,16 +287,11 @@ history is preserved. A deleted znode is recreated.`,
 				err = fmt.Errorf(
 					"%w: run \"strata config log\" to check whether the rollback was applied", err)
 			}
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(),
-					confighttp.Written{Path: args[0], Version: made})
 			}
-			return cli.PrintText(cmd.OutOrStdout(),
-				fmt.Sprintf(
-					"created version %d of %s with the value of version %d\n", made, args[0], n))
+			return c.Print(cmd, confighttp.Written{Path: args[0], Version: made},
+				fmt.Sprintf("created version %d of %s with the value of version %d\n", made, args[0], n))
 		}),
 	})
 	messageFlag(cmd, &message)

@@ -93,8 +93,7 @@ func releaseOf(
 		}
 	}
 	if errors.Is(err, release.ErrNoRelease) {
-		cli.PrintError(cmd.ErrOrStderr(), err)
-		return r, cli.ExitNotFound
+		return r, cli.Fail(cmd, cli.ExitNotFound, err)
 	}
 	return r, err
 }
@@ -182,10 +181,7 @@ running, is paused or was rolled back.`,
 			for i := range records {
 				text += releaseLine(&records[i])
 			}
-			if c.Output == "json" {
-				return cli.PrintJSONLine(cmd.OutOrStdout(), records)
-			}
-			return cli.PrintText(cmd.OutOrStdout(), text)
+			return c.Print(cmd, records, text)
 		}),
 	})
 	cmd.Flags().IntVarP(&limit, "number", "n", limit, "show at most `N` releases; 0 shows all")
@@ -222,11 +218,7 @@ use "strata config release apply --dry-run".`,
 			if err != nil {
 				return err
 			}
-			var text strings.Builder
-			for i, v := range values {
-				text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
-			}
-			return c.printDiff(cmd, r.Name, text.String())
+			return c.printDiff(cmd, r.Name, values, func(i int) string { return r.Changes[i].Path })
 		}),
 	})
 }
@@ -236,22 +228,23 @@ func (c *configCommand) printStagedDiff(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r *rollout.Record,
 ) error {
 	if r.State == rollout.Back {
-		cli.PrintError(cmd.ErrOrStderr(),
+		return cli.Fail(cmd, cli.ExitNotFound,
 			fmt.Errorf("staged release %s was rolled back, and its values were discarded", r.Name))
-		return cli.ExitNotFound
 	}
 	values, err := rollout.ValuesOf(ctx, t, r)
 	if err != nil {
 		return err
 	}
-	var text strings.Builder
-	for i, v := range values {
-		text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
-	}
-	return c.printDiff(cmd, r.Name, text.String())
+	return c.printDiff(cmd, r.Name, values, func(i int) string { return r.Changes[i].Path })
 }
 
-func (c *configCommand) printDiff(cmd *cobra.Command, name, diff string) error {
-	return cli.PrintAs(cmd.OutOrStdout(), c.Output, map[string]string{"name": name, "diff": diff},
-		diff)
+// printDiff prints the changes of a release. pathOf returns the path of each of the values.
+func (c *configCommand) printDiff(
+	cmd *cobra.Command, name string, values []release.Values, pathOf func(int) string,
+) error {
+	var text strings.Builder
+	for i, v := range values {
+		text.WriteString(diffText(pathOf(i), v.Was, v.Is, v.Existed, v.Exists))
+	}
+	return c.Print(cmd, map[string]string{"name": name, "diff": text.String()}, text.String())
 }

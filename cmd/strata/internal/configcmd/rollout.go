@@ -1,6 +1,7 @@
 package configcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,9 +61,7 @@ func (f *stageFlags) rolloutOptions(file rollout.How) (h rollout.How, err error)
 	if len(f.while) > 0 {
 		h.While = f.while
 	}
-	if f.stageDuration != 0 {
-		h.For = f.stageDuration
-	}
+	h.For = cmp.Or(f.stageDuration, h.For)
 	if len(h.Stages) == 0 && (h.For != 0 || len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
 		return h, errors.New("--for, --watch-service, --while and --detach require --stage, and so do their keys in a release file: add a stage, or remove them to release to all hosts together")
 	}
@@ -101,13 +100,12 @@ func (c *configCommand) applyInStages(
 	}
 
 	if errors.Is(err, release.ErrNothing) {
-		return cli.PrintAs(cmd.OutOrStdout(), c.Output, unapplied, "no changes\n")
+		return c.Print(cmd, unapplied, "no changes\n")
 	}
 	rolledBack := errors.Is(err, rollout.ErrState)
 	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
 		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
-		cli.PrintError(cmd.ErrOrStderr(), err)
-		return cli.ExitRefused
+		return cli.Fail(cmd, cli.ExitRefused, err)
 	}
 	if err != nil || dry {
 		return err
@@ -297,8 +295,7 @@ func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 		if r.State == rollout.Released {
 			continue
 		}
-		begun := r.Begun()
-		x := releaseRecord{Name: r.Name, Message: r.Message, Time: &begun, Why: r.Why}
+		x := releaseRecord{Name: r.Name, Message: r.Message, Time: new(r.Begun()), Why: r.Why}
 		for _, c := range r.Changes {
 			x.Changes = append(x.Changes, release.Changed{Path: c.Path, Before: c.Base,
 				After:   c.Base,
@@ -323,17 +320,13 @@ func newReleaseStep(use, short, long string,
 			r, err := do(ctx, t, args[0], cli.LocalUser().ID)
 			switch {
 			case errors.Is(err, rollout.ErrNoRollout):
-				cli.PrintError(cmd.ErrOrStderr(), err)
-				return cli.ExitNotFound
+				return cli.Fail(cmd, cli.ExitNotFound, err)
 			case errors.Is(err, rollout.ErrState):
-				cli.PrintError(cmd.ErrOrStderr(), err)
-				return cli.ExitRefused
+				return cli.Fail(cmd, cli.ExitRefused, err)
 			case err != nil:
 				return err
-			case c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(), r)
 			}
-			return cli.PrintText(cmd.OutOrStdout(), r.Name+" is "+string(r.State)+"\n")
+			return c.Print(cmd, r, r.Name+" is "+string(r.State)+"\n")
 		}),
 	})
 }
@@ -406,7 +399,7 @@ func (c *configCommand) withdraw(
 	case err != nil:
 		return true, err
 	case dry && !r.State.Ended():
-		return true, cli.PrintAs(cmd.OutOrStdout(), c.Output, r,
+		return true, c.Print(cmd, r,
 			name+" would be rolled back on the hosts that have received it\n")
 	case r.State == rollout.Released:
 		return false, nil
@@ -416,12 +409,9 @@ func (c *configCommand) withdraw(
 	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // it finished meanwhile
 		return false, nil
 	case errors.Is(err, rollout.ErrState):
-		cli.PrintError(cmd.ErrOrStderr(), err)
-		return true, cli.ExitRefused
+		return true, cli.Fail(cmd, cli.ExitRefused, err)
 	case err != nil:
 		return true, err
-	case c.Output == "json":
-		return true, cli.PrintJSONLine(cmd.OutOrStdout(), r)
 	}
-	return true, cli.PrintText(cmd.OutOrStdout(), "rolled back staged release "+name+"\n")
+	return true, c.Print(cmd, r, "rolled back staged release "+name+"\n")
 }

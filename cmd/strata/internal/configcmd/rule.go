@@ -178,8 +178,7 @@ func (c *configCommand) setRule(
 	}
 	cli.ReportHidden(cmd, hidden)
 	if refused {
-		cli.PrintError(cmd.ErrOrStderr(), err)
-		return cli.ExitRefused
+		return cli.Fail(cmd, cli.ExitRefused, err)
 	}
 	return err
 }
@@ -227,11 +226,10 @@ func newRuleGet() *cobra.Command {
 func newRuleList() *cobra.Command {
 	c := &configCommand{}
 	return c.Register(&cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
-		Short:   "List all validation rules",
-		Long:    "List the paths that have a validation rule, with a one-line summary of each rule.",
-		Args:    cli.Args(0, 0),
+		Use:   "ls",
+		Short: "List all validation rules",
+		Long:  "List the paths that have a validation rule, with a one-line summary of each rule.",
+		Args:  cli.Args(0, 0),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
 		) error {
@@ -244,10 +242,7 @@ func newRuleList() *cobra.Command {
 				records = append(records, ruleRecordOf(&all[i]))
 				text += ruleLine(&all[i])
 			}
-			if c.Output == "json" {
-				return cli.PrintJSONLine(cmd.OutOrStdout(), records)
-			}
-			return cli.PrintText(cmd.OutOrStdout(), text)
+			return c.Print(cmd, records, text)
 		}),
 	})
 }
@@ -316,8 +311,7 @@ prints the reason to stderr and exits with 4.`,
 			}
 			err = rules.CheckValue(ctx, t, args[0], value)
 			if errors.Is(err, tiers.ErrBadValue) {
-				cli.PrintError(cmd.ErrOrStderr(), err)
-				return cli.ExitRefused
+				return cli.Fail(cmd, cli.ExitRefused, err)
 			}
 			return err
 		}),

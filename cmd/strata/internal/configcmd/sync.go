@@ -152,8 +152,7 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	}
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
-		cli.PrintError(cmd.ErrOrStderr(), err)
-		return cli.ExitNotFound
+		return cli.Fail(cmd, cli.ExitNotFound, err)
 	case err != nil:
 		return err
 	}

@@ -169,11 +169,11 @@ func (x *fileSetSyncer) status() (all []admin.File) {
 		if t.Template != "" {
 			f.From = "@" + t.Template
 		}
-		if changed := x.changed; !changed.IsZero() {
-			f.Changed = &changed
+		if !x.changed.IsZero() {
+			f.Changed = new(x.changed)
 		}
-		if since := x.since; x.problem != "" {
-			f.Since = &since
+		if x.problem != "" {
+			f.Since = new(x.since)
 		}
 		all = append(all, f)
 	}

@@ -84,10 +84,13 @@ func (c *aclCommand) grant(
 	if c.Output != "json" {
 		return nil
 	}
-	return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-		Paths   []string `json:"paths"`
-		Changed int      `json:"changed"`
-	}{paths, total})
+	return cli.PrintJSONLine(cmd.OutOrStdout(), aclChanges{paths, total})
+}
+
+// aclChanges is the JSON output of a grant or a revocation.
+type aclChanges struct {
+	Paths   []string `json:"paths"`
+	Changed int      `json:"changed"`
 }
 
 // createMissing creates path and its missing ancestors. It returns those that it has created, from

@@ -53,13 +53,12 @@ func (c *aclCommand) inherit(
 		}
 	}
 	_, err := t.Tier().Read(ctx, tiers.Query{Path: aclinherit.Path, Fresh: true})
-	switch {
-	case err != nil && !errors.Is(err, tiers.ErrNoNode):
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return err
-	case c.Output == "json":
-		return cli.PrintJSONLine(cmd.OutOrStdout(), map[string]bool{"inherit": err == nil})
-	case err == nil:
-		return cli.PrintText(cmd.OutOrStdout(), "on\n")
 	}
-	return cli.PrintText(cmd.OutOrStdout(), "off\n")
+	on, text := err == nil, "off\n"
+	if on {
+		text = "on\n"
+	}
+	return c.Print(cmd, map[string]bool{"inherit": on}, text)
 }

@@ -3,7 +3,6 @@ package datacmd
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -45,12 +44,8 @@ is printed on stderr.`,
 				return err
 			}
 			query := url.Values{"like": args}
-			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/locks", query, nil, nil)
-			if err != nil {
-				return err
-			}
 			var list api.LockList
-			if err := cli.DecodeResponse(body, "/v1/locks", &list); err != nil {
+			if err := client.Query(cmd.Context(), "/v1/locks", query, &list); err != nil {
 				return err
 			}
 			if output == "json" {

@@ -92,8 +92,6 @@ func (c *removeCommand) preview(
 	}
 	slices.SortFunc(paths, compareDepthFirst)
 	defer fmt.Fprintf(cmd.ErrOrStderr(), "dry run: would delete %d znodes\n", len(paths))
-	if c.Output == "json" {
-		return cli.PrintJSONLine(cmd.OutOrStdout(), map[string]any{"path": root, "would_delete": paths})
-	}
-	return cli.PrintText(cmd.OutOrStdout(), strings.Join(paths, "\n")+"\n")
+	return c.Print(cmd, map[string]any{"path": root, "would_delete": paths},
+		strings.Join(paths, "\n")+"\n")
 }

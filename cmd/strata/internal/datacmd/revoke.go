@@ -79,13 +79,7 @@ func (c *aclCommand) revoke(
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%d changed: %w", changed, err)
 	}
-	if c.Output != "json" {
-		return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%d changed\n", changed))
-	}
-	return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-		Paths   []string `json:"paths"`
-		Changed int      `json:"changed"`
-	}{paths, changed})
+	return c.Print(cmd, aclChanges{paths, changed}, fmt.Sprintf("%d changed\n", changed))
 }
 
 // parseRevoked parses IDENTITY[:PERMISSIONS]. The ID of a digest identity may lack the hash.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -53,16 +52,12 @@ an agent must fetch a subtree to search it.`,
 			} else if below != "" {
 				query.Set("below", cli.TrimSlash(below))
 			}
-			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/shards", query, nil, nil)
-			if err != nil {
-				return err
-			}
 			var response struct {
 				*api.ShardGroups
 				*shard.Status
 				Stale bool `json:"stale,omitempty"` // both responses have it
 			}
-			if err := cli.DecodeResponse(body, "/v1/shards", &response); err != nil {
+			if err := client.Query(cmd.Context(), "/v1/shards", query, &response); err != nil {
 				return err
 			}
 			if response.Stale {
@@ -110,15 +105,12 @@ as "drained" when its last shard has moved.`,
 			if err := shard.SetDrained(ctx, t, args[0], args[1], !undo); err != nil {
 				return err
 			}
-			if c.Output == "json" {
-				return cli.PrintJSONLine(cmd.OutOrStdout(),
-					map[string]any{"path": args[0], "name": args[1], "drained": !undo})
-			}
 			result := " is draining: its shards move to other instances\n"
 			if undo {
 				result = " is no longer drained\n"
 			}
-			return cli.PrintText(cmd.OutOrStdout(), cli.Quote(args[1])+result)
+			return c.Print(cmd, map[string]any{"path": args[0], "name": args[1], "drained": !undo},
+				cli.Quote(args[1])+result)
 		}),
 	})
 	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives shards again")

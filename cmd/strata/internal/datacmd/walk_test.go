@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -61,7 +62,8 @@ func TestRecursiveCommandsSendFewRequests(t *testing.T) {
 		paths = append(paths, fmt.Sprintf("/t/%d/leaf", i))
 	}
 	tier := newCountingTier(t, paths...)
-	acl := &aclCommand{recursive: true}
+	text := cli.ZnodeCommand{Output: "text"}
+	acl := &aclCommand{ZnodeCommand: text, recursive: true}
 	for _, c := range []struct {
 		name  string
 		run   func(context.Context, data.Tree, *cobra.Command, []string) error
@@ -70,7 +72,8 @@ func TestRecursiveCommandsSendFewRequests(t *testing.T) {
 		count int // of want in the output
 	}{
 		{"ls", (&listCommand{recursive: true}).list, []string{"/t"}, "/leaf\n", leaves},
-		{"rm --dry-run", (&removeCommand{recursive: true, dryRun: true}).remove, []string{"/t"}, "/leaf\n", leaves},
+		{"rm --dry-run", (&removeCommand{ZnodeCommand: text, recursive: true, dryRun: true}).remove,
+			[]string{"/t"}, "/leaf\n", leaves},
 		{"acl set", acl.replaceACLs, []string{"/t", "world:anyone:ra"}, "skipped", 0},
 		{"acl grant", acl.grant, []string{"sasl:web:rw", "/t"}, "skipped", 0},
 		{"acl revoke", acl.revoke, []string{"sasl:web:w", "/t"}, fmt.Sprint(2*leaves+1, " changed"), 1},
@@ -121,7 +124,8 @@ func TestRecursiveACLChangeContinuesAfterDenials(t *testing.T) {
 		}
 	}
 
-	acl := &aclCommand{recursive: true}
+	text := cli.ZnodeCommand{Output: "text"}
+	acl := &aclCommand{ZnodeCommand: text, recursive: true}
 	grantErr := acl.grant(t.Context(), tree, cmd, []string{"sasl:web:r", "/t"})
 	// This ACL removes the permission to list, so only the earlier listings reach the leaf.
 	setErr := acl.replaceACLs(t.Context(), tree, cmd, []string{"/t", "world:anyone:a"})

@@ -108,10 +108,7 @@ func NewStat() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.Output == "json" {
-				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0], &stat))
-			}
-			return cli.PrintText(cmd.OutOrStdout(), statText(args[0], &stat))
+			return c.Print(cmd, cli.NewZnodeRecord(args[0], &stat), statText(args[0], &stat))
 		}),
 	})
 }

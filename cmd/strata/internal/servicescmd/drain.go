@@ -63,9 +63,8 @@ failure.`,
 					if undo {
 						hint = fmt.Sprintf(`"strata services drains %s" lists the drains`, name)
 					}
-					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s has no instance %s: %s", name,
-						id, hint))
-					return cli.ExitNotFound
+					return cli.Fail(cmd, cli.ExitNotFound,
+						fmt.Errorf("%s has no instance %s: %s", name, id, hint))
 				case err != nil:
 					return err
 				case result.NotDurable != nil:

@@ -15,7 +15,6 @@ import (
 func newServicesRemove(c *servicesCommand) *cobra.Command {
 	return &cobra.Command{
 		Use:        "remove NAME [ID]",
-		Aliases:    []string{"rm"},
 		SuggestFor: []string{"delete", "deregister", "unregister"},
 		Short:      "Remove a dead service or instance",
 		Long: `Make all callers stop using a dead instance. When the sessions of a service's last
@@ -46,8 +45,7 @@ Exit codes: 0, 3 if there is nothing to remove, 1 for any other failure.`,
 				dir string) error {
 				switch err := discovery.Remove(ctx, a, dir, id); {
 				case errors.Is(err, tiers.ErrNoNode):
-					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s does not exist", subject))
-					return cli.ExitNotFound
+					return cli.Fail(cmd, cli.ExitNotFound, fmt.Errorf("%s does not exist", subject))
 				case errors.Is(err, tiers.ErrNotEmpty) && id == "":
 					return fmt.Errorf("%s still has registered instances or nested services: stop them first", subject)
 				case errors.Is(err, tiers.ErrNotEmpty):

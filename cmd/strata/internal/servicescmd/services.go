@@ -252,8 +252,7 @@ func (c *servicesCommand) show(
 			name,
 			w.Set().Err())
 	case len(s.Instances) == 0:
-		cli.PrintError(cmd.ErrOrStderr(), noInstancesError(cmd, name))
-		return cli.ExitNotFound
+		return cli.Fail(cmd, cli.ExitNotFound, noInstancesError(cmd, name))
 	case c.output == "json":
 		return cli.PrintJSONLine(out, s)
 	}

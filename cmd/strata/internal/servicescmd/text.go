@@ -44,8 +44,7 @@ func printInstances(w io.Writer, s *servicejson.Service, now time.Time) error {
 
 // reason formats the author and the cause of an instance's state.
 func reason(i *servicejson.Instance) string {
-	switch {
-	case i.By == "" || i.Why == "":
+	if i.By == "" || i.Why == "" {
 		return i.By + i.Why
 	}
 	return i.By + ": " + i.Why

@@ -4,7 +4,6 @@ package sessioncmd
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -59,12 +58,8 @@ session, and are not counted.`,
 			if query.Has("path") {
 				query.Set("path", cli.TrimSlash(query.Get("path")))
 			}
-			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/sessions", query, nil, nil)
-			if err != nil {
-				return err
-			}
 			var list api.SessionList
-			if err := cli.DecodeResponse(body, "/v1/sessions", &list); err != nil {
+			if err := client.Query(cmd.Context(), "/v1/sessions", query, &list); err != nil {
 				return err
 			}
 			if output == "json" {

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"log/slog"
 	"math"
@@ -17,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
-	"github.com/strata-coord/strata/internal/textfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -110,12 +108,9 @@ func (s *Agent) LogNotes(log *slog.Logger) {
 }
 
 func (s *Agent) readFile(path string, flags *pflag.FlagSet) error {
-	src, err := os.ReadFile(path)
+	src, err := readConfig(path)
 	if err != nil {
-		return fmt.Errorf("--config: %w", err)
-	}
-	if src, err = textfile.Normalize(src); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return err
 	}
 	return s.ReadYAML(path, src, flags)
 }

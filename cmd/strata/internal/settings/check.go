@@ -72,10 +72,10 @@ func warningLogger(stderr io.Writer) *slog.Logger {
 		&slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: omitTime}))
 }
 
-// checkFiles verifies that the files named by the settings can be loaded.
-func (s *Member) checkFiles() error { return s.loadFiles(slog.New(slog.DiscardHandler)) }
+// CheckFiles verifies that the files named by the settings can be loaded. Call it after Read.
+func (s *Member) CheckFiles() error { return s.loadFiles(slog.New(slog.DiscardHandler)) }
 
-// loadFiles is like checkFiles, and logs the warnings that a start would log.
+// loadFiles is like CheckFiles, and logs the warnings that a start would log.
 func (s *Member) loadFiles(log *slog.Logger) error {
 	var errs confparse.Errors
 	errs.Add(s.checkListenerFiles(log))

@@ -22,12 +22,9 @@ import (
 // names. A value is a scalar, or a list for a repeatable flag. Errors name the file, line and key.
 // The file may also be a zoo.cfg.
 func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
-	src, err := os.ReadFile(path)
+	src, err := readConfig(path)
 	if err != nil {
-		return fmt.Errorf("--config: %w", err)
-	}
-	if src, err = textfile.Normalize(src); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return err
 	}
 	if IsZooCfg(src) {
 		if s.zoo, err = readZooCfg(path, src, flags); err == nil && hasTLS(s.zoo) {
@@ -37,6 +34,18 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 		return err
 	}
 	return s.ReadYAML(path, src, flags)
+}
+
+// readConfig returns the text of the --config file.
+func readConfig(path string) ([]byte, error) {
+	src, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("--config: %w", err)
+	}
+	if src, err = textfile.Normalize(src); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return src, nil
 }
 
 // ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.
@@ -138,6 +147,8 @@ type yamlValue interface {
 	setYAML(*document.Node) error
 	yaml() *document.Node
 }
+
+var _, _ yamlValue = (*FileSets)(nil), (*Services)(nil)
 
 // isKey reports whether f may appear in a configuration file.
 func isKey(f *pflag.Flag) bool {

@@ -86,9 +86,7 @@ type FileSets []FileSet
 func (s *FileSets) String() string {
 	var files []string
 	for i := range *s {
-		for _, t := range (*s)[i].Targets {
-			files = append(files, t.File)
-		}
+		files = append(files, (*s)[i].Names()...)
 	}
 	return strings.Join(files, ",")
 }

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -234,10 +235,8 @@ func (z *zooFile) misspelt() (errs confparse.Errors) {
 		if slices.Contains(known, bare) {
 			continue
 		}
-		if i := slices.IndexFunc(known, func(k string) bool {
-			return strings.EqualFold(k,
-				bare)
-		}); i >= 0 {
+		differsInCase := func(k string) bool { return strings.EqualFold(k, bare) }
+		if i := slices.IndexFunc(known, differsInCase); i >= 0 {
 			errs.Add(z.annotateError(key,
 				fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
 		} else if z.flags.Lookup(key) != nil {
@@ -374,11 +373,6 @@ func (z *zooFile) setAdmin() error {
 	if host == "" && port == "" {
 		return nil
 	}
-	if port == "" {
-		port = "8080"
-	}
-	if host == "" { // default to loopback, whereas ZooKeeper listens on all addresses
-		host = "127.0.0.1"
-	}
-	return z.set("admin-listen", net.JoinHostPort(host, port))
+	// Default to loopback, whereas ZooKeeper listens on all addresses.
+	return z.set("admin-listen", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), cmp.Or(port, "8080")))
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/resolver"
-	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // ZooKeeper describes the server that a zoo.cfg configures.
@@ -29,12 +28,9 @@ type ZooKeeper struct {
 
 // ReadZooKeeper reads a zoo.cfg, its dynamic configuration file and the server's myid file.
 func ReadZooKeeper(path string) (*ZooKeeper, error) {
-	src, err := os.ReadFile(path)
-	if err == nil {
-		src, err = textfile.Normalize(src)
-	}
+	src, err := readConfig(path)
 	if err != nil {
-		return nil, fmt.Errorf("--config: %w", err)
+		return nil, err
 	}
 	z, err := parseZooCfg(path, src)
 	if err != nil {
@@ -228,6 +224,3 @@ func sourceAddress(p ensemble.Peer) net.IP {
 	}
 	return nil
 }
-
-// CheckFiles verifies that the files named by the settings can be loaded. Call it after Read.
-func (s *Member) CheckFiles() error { return s.checkFiles() }
