@@ -21,10 +21,9 @@ const ephemeralsTimeout = 2 * time.Second
 // sessions returns the sessions that the four-letter word "dump" lists. An agent has no session
 // table, so it lists those of the connected clients, with the latest time at which each could
 // expire.
-func (o *console) sessions() []zkhost.Session {
-	list := o.srv.host.SessionList()
-	if list != nil || !o.srv.host.Agent {
-		return list
+func (o *console) sessions() (list []zkhost.Session) {
+	if !o.srv.host.Agent {
+		return o.srv.host.SessionList()
 	}
 	ctx, cancel := context.WithTimeout(o.srv.ctx, ephemeralsTimeout)
 	defer cancel()
