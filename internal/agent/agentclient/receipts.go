@@ -20,8 +20,8 @@ const (
 )
 
 // receiptQueue delays the receipts for a member's data while the inbox is behind. It is the agent's
-// part of the flow control that the comment on pause in package agentserver explains. The zero value is
-// ready to use, and it is safe for concurrent use.
+// part of the flow control that the comment on pause in package agentserver explains. The zero
+// value is ready to use, and it is safe for concurrent use.
 //
 // A receipt is sent once the inbox has delivered all but maxUndelivered of the responses that
 // preceded its request. The member's window thus follows the rate at which the callbacks run, and

@@ -84,12 +84,12 @@ func (t *Tier) decideRead(
 		inOrder := cached && t.position(q, contract, &r.seen, &v, err)
 		// A watch in the cache is already set, but is not ordered with that event anyway.
 		watchInCache := cached && v.Armed && !watchAtMember
-		switch {
-		case watchInCache, inOrder && !watchAtMember:
+		isCurrent := watchInCache || inOrder && (!watchAtMember || t.shareWatch(q, &v, err))
+		if isCurrent {
 			return v, useCache, err
-		case inOrder && t.shareWatch(q, &v, err):
-			return v, useCache, err
-		case t.up.online(), t.loadsBeforeRestore(q, contract):
+		}
+
+		if t.up.online() || t.loadsBeforeRestore(q, contract) {
 			t.recordMisses(q)
 			return tiers.View{}, askMember, nil
 		}

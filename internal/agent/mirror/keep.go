@@ -177,7 +177,8 @@ func (m *Mirror) evictIdleLoop() {
 			}
 			m.drop(c)
 		}
-		maps.DeleteFunc(m.refused, func(_ string, until time.Time) bool { return time.Now().After(until) })
+		now := time.Now()
+		maps.DeleteFunc(m.refused, func(_ string, until time.Time) bool { return now.After(until) })
 		m.mu.Unlock()
 	}
 }

@@ -6,7 +6,8 @@
 //
 //	length of the rest (4 bytes), kind (1), request number (8), records (see internal/wire)
 //
-// The frequent records list their fields once, in codec.go and response.go, for both encoding and decoding.
+// The frequent records list their fields once, in codec.go and response.go, for both encoding and
+// decoding.
 //
 // Request numbers increase for the lifetime of a client. Each request gets at most one response,
 // in any order. The member also sends watch events and session losses. An event precedes the
