@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )

@@ -1,6 +1,6 @@
 package coord
 
-import "github.com/strata-coord/strata/coord/internal/datadir"
+import "github.com/strata-coord/strata/internal/datadir"
 
 // Reasons why a data directory is rejected.
 var (

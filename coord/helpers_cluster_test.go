@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"

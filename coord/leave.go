@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 

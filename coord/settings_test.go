@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/clusterconf"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 

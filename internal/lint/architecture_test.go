@@ -53,9 +53,11 @@ var layers = []layer{
 		uses:     []string{"interfaces", "shared", "traffic"},
 	},
 	{
-		name:     "nodes",
-		packages: []string{"coord!", "coord/internal", "agent", "internal/agent/agentconn"},
-		uses:     []string{"interfaces", "shared", "traffic", "tiers", "recipes"},
+		name: "nodes",
+		packages: []string{
+			"coord!", "coord/internal", "internal/datadir", "agent", "internal/agent/agentconn",
+		},
+		uses: []string{"interfaces", "shared", "traffic", "tiers", "recipes"},
 	},
 	{
 		name:     "server",
@@ -98,6 +100,11 @@ var walls = []struct{ packages, except, importers []string }{
 		importers: []string{"internal/recipe", "coord"},
 		except: []string{"internal/recipe/large", "internal/recipe/confighttp", "internal/recipe/throttle",
 			"internal/recipe/servicejson"},
+	},
+	{
+		packages:  []string{"internal/datadir"},
+		importers: []string{"internal/datadir", "coord!", "coord/internal"},
+		except:    []string{"internal/datadir/transfer"},
 	},
 	{
 		packages:  []string{"internal/traffic/batch"},

@@ -57,17 +57,6 @@ type Builder interface {
 	Remove(path string)
 }
 
-// Importer turns znodes into a member's data directory. It is not safe for concurrent use.
-type Importer interface {
-	Builder
-	// Level returns the feature level at which the imported cluster starts.
-	Level() int
-	// Verify returns an error if a member could not load the znodes with the given sessions.
-	Verify(sessions Sessions) error
-	// Write initializes dir, which must be empty or missing, for the named member of c.
-	Write(dir, name string, c *Cluster, sessions Sessions) error
-}
-
 // Export is the replicated state of a member or a backup.
 type Export struct {
 	Zxid     tiers.Zxid
@@ -80,7 +69,7 @@ type Export struct {
 	// They are zero for a backup.
 	Term, Index uint64
 	Voters      []string
-	// Settings are the encoded cluster settings, from which package coord derives State and the
+	// Settings are the encoded cluster settings, from which package transfer derives State and the
 	// prefixes of the routes that are outside the replicated tree.
 	Settings     []byte
 	State        State

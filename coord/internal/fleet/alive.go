@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/datadir"
 )
 
 func TestRecoveryTakesEffectWhenRaftDirectoryIsMovedAside(t *testing.T) {

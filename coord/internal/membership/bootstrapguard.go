@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
-	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/datadir/transfer"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
@@ -98,14 +98,14 @@ instead.`,
 
 func (s *exportSettings) read(ctx context.Context) (*migration.Export, error) {
 	if s.dataDir != "" {
-		return coord.ExportDir(s.dataDir)
+		return transfer.ExportDir(s.dataDir)
 	}
 	body, err := s.admin.Do(ctx, http.MethodGet, "/v1/backup", nil, nil, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	return coord.ExportBackup(body)
+	return transfer.ExportBackup(body)
 }
 
 // write saves x as a ZooKeeper snapshot in dir, and marks the dataDir as an export.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/datadir/transfer"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
@@ -17,7 +18,7 @@ import (
 func TestMigrationStaysReversibleUntilFinalized(t *testing.T) {
 	const imported, timeout = tiers.SessionID(-1 << 60), 3 * time.Second
 	ctx, dir := migration.WithZooKeeperClient(t.Context()), t.TempDir()
-	importer := coord.NewImporter()
+	importer := transfer.NewImporter()
 	importer.Put("/", &migration.Znode{ACL: tiers.OpenACL, Creates: -5}) // an overflowed counter
 	check(t, importer.Write(dir, "one", &migration.Cluster{
 		Key: make([]byte, 32), Zxid: 1 << 32, Time: time.Now(),

@@ -17,8 +17,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
-	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
+	"github.com/strata-coord/strata/internal/datadir/transfer"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
@@ -159,7 +159,7 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	rand.Read(c.Key)
 	admitTimeouts(c, server.Sessions)
 
-	importer := coord.NewImporter()
+	importer := transfer.NewImporter()
 	server.Convert(importer, c.Zxid)
 	if err := importer.Verify(server.Sessions); err != nil {
 		return fmt.Errorf("%s: %w", s.from, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/datadir/transfer"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
@@ -75,7 +76,7 @@ func (h *host) rehearseCutover(
 		if err := h.tryMember(ctx, dir, func() { estimatePause(r, time.Since(start), data.tree) }); err != nil {
 			return fmt.Errorf("a member cannot start from this server's data: %w", err)
 		}
-		x, err := coord.ExportDir(dir)
+		x, err := transfer.ExportDir(dir)
 		if err != nil {
 			return err
 		}
@@ -163,7 +164,7 @@ func exportMember(ctx context.Context, node *coord.Node) (*migration.Export, err
 		_, err := node.Backup(ctx, w, true)
 		w.CloseWithError(err)
 	})
-	return coord.ExportBackup(r)
+	return transfer.ExportBackup(r)
 }
 
 // tryExport stages x as a rollback does, and removes the result.

@@ -1,4 +1,6 @@
-package coord
+// Package transfer creates a member's data directory from ZooKeeper's znodes, and reads a member's
+// znodes for the way back. It serves "strata import", "strata export" and "strata migrate".
+package transfer
 
 import (
 	"encoding/json"
@@ -9,9 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/clusterconf"
+	"github.com/strata-coord/strata/internal/datadir"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
@@ -19,16 +20,18 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// NewImporter returns a builder for the data directory of an imported cluster, which routes all
-// paths to the strong tier and starts at the newest feature level. It supports "strata import" and
-// is not intended for applications.
-func NewImporter() migration.Importer { return importer{strong.NewImporter()} }
+// Importer turns znodes into the data directory of a member whose cluster routes all paths to the
+// strong tier. It is not safe for concurrent use.
+type Importer struct{ strong.Importer }
 
-type importer struct{ strong.Importer }
+// Level is the feature level at which an imported cluster starts.
+const Level = int(strong.NewestLevel)
 
-func (importer) Level() int { return int(strong.NewestLevel) }
+// NewImporter returns an Importer that has only the built-in znodes.
+func NewImporter() Importer { return Importer{strong.NewImporter()} }
 
-func (im importer) Write(
+// Write initializes dir, which must be empty or missing, for the named member of c.
+func (im Importer) Write(
 	dir, name string, c *migration.Cluster, sessions migration.Sessions,
 ) error {
 	i := slices.IndexFunc(c.Members, func(m migration.Member) bool { return m.Name == name })
@@ -36,10 +39,11 @@ func (im importer) Write(
 		return fmt.Errorf("coord: import: %w: %q is not a founding member",
 			tiers.ErrBadArguments, name)
 	}
-	settings, err := json.Marshal(routing.Settings{
-		Routes: []Route{{Prefix: "/", Tier: routing.TierStrong}}, Tick: c.Tick,
-		MinSessionTimeout: c.MinSessionTimeout, MaxSessionTimeout: c.MaxSessionTimeout,
-		Revision: 1, Since: c.Time.UTC(), Migration: c.State,
+	settings, err := json.Marshal(clusterconf.Stored{
+		Routes: clusterconf.Routes{{Prefix: "/", Tier: clusterconf.TierStrong}},
+		Tick:   clusterconf.Duration(c.Tick), Min: clusterconf.Duration(c.MinSessionTimeout),
+		Max:      clusterconf.Duration(c.MaxSessionTimeout),
+		Revision: 1, Since: c.Time.UTC(), Migration: c.State, SafeDefaults: true,
 	})
 	if err != nil {
 		return fmt.Errorf("coord: encode the cluster's settings: %w", err)
@@ -61,8 +65,7 @@ func (im importer) Write(
 }
 
 // ExportDir reads the replicated state of the stopped member whose data directory is dir. It
-// returns [ErrNoState] if there is none. It supports "strata export" and is not intended for
-// applications.
+// returns [strong.ErrNoState] if there is none.
 func ExportDir(dir string) (x *migration.Export, err error) {
 	err = fileowner.Adopt(dir, func() (err error) { // opening the directory can create its lock file
 		x, err = exportDir(dir)
@@ -78,7 +81,7 @@ func exportDir(dir string) (_ *migration.Export, err error) {
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if d.IsNew() {
-		return nil, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
+		return nil, fmt.Errorf("coord: %s: %w", dir, strong.ErrNoState)
 	}
 	x, err := strong.ExportDir(filepath.Join(dir, datadir.StrongDir))
 	if err != nil {
@@ -102,11 +105,11 @@ func ExportBackup(r io.Reader) (*migration.Export, error) {
 // withSettings sets the fields of x that derive from x.Settings. A cluster that has not committed
 // its settings is assumed to use the default routes.
 func withSettings(x *migration.Export) (*migration.Export, error) {
-	s := routing.Settings{Routes: clusterconf.Defaults()}
-	if len(x.Settings) > 0 {
-		if err := json.Unmarshal(x.Settings, &s); err != nil {
-			return nil, fmt.Errorf("coord: invalid cluster settings: %w", err)
-		}
+	var s clusterconf.Stored
+	if len(x.Settings) == 0 {
+		s.Routes = clusterconf.Defaults()
+	} else if err := json.Unmarshal(x.Settings, &s); err != nil {
+		return nil, fmt.Errorf("coord: invalid cluster settings: %w", err)
 	}
 	x.State, x.Unreplicated = s.Migration, clusterconf.Unreplicated(s.Routes)
 	return x, nil
