@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/agent/agentserver"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 )
@@ -55,6 +56,8 @@ func (m *member) checkAlone() error {
 	return fmt.Errorf("coord: the data directory %s lists other members, but member %s is configured to accept none: start it with --join %s (in Go: Config.Join)",
 		m.cfg.Dir, m.cfg.Name, strings.Join(others, ","))
 }
+
+var _, _ apptier.PeerPort = (*member)(nil), (*autoNode)(nil)
 
 // RefuseAnonymous implements apptier.PeerPort.
 func (m *member) RefuseAnonymous() error {

@@ -75,6 +75,11 @@ func (t watcherRecorder) AddWatch(path string, scope tiers.Scope, w tiers.Watche
 	return t.Tier.AddWatch(path, scope, w)
 }
 
+var (
+	_ tiers.CacheBypasser = watcherRecorder{}
+	_ tiers.Feeder        = watcherRecorder{}
+)
+
 // Uncopied implements tiers.CacheBypasser.
 func (t watcherRecorder) Uncopied() tiers.Tier {
 	return watcherRecorder{tiers.Uncached(t.Tier), t.watcher}

@@ -102,6 +102,8 @@ type superReader struct {
 	tier tiers.Tier
 }
 
+var _ tiers.QuorumReporter = superReader{}
+
 // Tier implements discovery.Reader.
 func (r superReader) Tier() tiers.Tier { return r.tier }
 

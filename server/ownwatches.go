@@ -74,6 +74,11 @@ func (t ownTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.Tier.Unwatch(w, path, scope)
 }
 
+var (
+	_ tiers.CacheBypasser = ownTier{}
+	_ tiers.Feeder        = ownTier{}
+)
+
 // Uncopied implements tiers.CacheBypasser.
 func (t ownTier) Uncopied() tiers.Tier {
 	return ownTier{tiers.Uncached(t.Tier), t.own}

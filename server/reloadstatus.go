@@ -78,10 +78,7 @@ func (s *Server) failedReloads() (lines []string) {
 // failingRegistrations returns the failing entries of the binary's services setting. The binary's
 // FileSync runs them, because both settings reload together.
 func (s *Server) failingRegistrations() []admin.FailingRegistration {
-	type registrar interface {
-		FailingRegistrations() []admin.FailingRegistration
-	}
-	if r, ok := s.cfg.FileSync.(registrar); ok {
+	if r, ok := s.cfg.FileSync.(admin.Registrar); ok {
 		return r.FailingRegistrations()
 	}
 	return nil

@@ -172,6 +172,11 @@ type FailingRegistration struct {
 	Reason  string `json:"reason"` // the last error, which may quote the output of a health check
 }
 
+// Registrar is implemented by the binary's server.FileSync, which also runs the services setting.
+type Registrar interface {
+	FailingRegistrations() []FailingRegistration
+}
+
 // Traffic holds the counters of the ZooKeeper listener since startup.
 type Traffic struct {
 	Received uint64 // requests received

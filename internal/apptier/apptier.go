@@ -146,6 +146,13 @@ type entryTier struct {
 	subtreeReads *turns.Queue
 }
 
+var (
+	_ turns.Provider      = (*entryTier)(nil)
+	_ tiers.CacheBypasser = (*entryTier)(nil)
+	_ tiers.Feeder        = (*entryTier)(nil)
+	_ tiers.PartsReader   = (*entryTier)(nil)
+)
+
 // Turns implements turns.Provider.
 func (t *entryTier) Turns() *turns.Node { return t.entry.Turns }
 

@@ -99,6 +99,8 @@ func (r *reloader) reloadErr() error {
 	return fmt.Errorf("failed to reload %s, so the previous sync and services settings stay in use and a restart could fail: the log has the cause", r.file)
 }
 
+var _ admin.Registrar = (*reloader)(nil)
+
 // Start implements server.FileSync.
 func (r *reloader) Start(node discovery.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
