@@ -42,14 +42,14 @@ func TestAbandonedRouteChangeReopensPaths(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	awaitSettings(t, n)
-	unlock, err := n.member().committer.Lock(t.Context()) // simulates a change in progress
+	unlock, err := n.member().rerouter.Lock(t.Context()) // simulates a change in progress
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := n.member().agreement.Current()
 	s.Closed = []string{"/x"}
 	s.Revision++
-	if err := n.member().committer.Commit(&s); err != nil {
+	if err := n.member().rerouter.Commit(&s); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",

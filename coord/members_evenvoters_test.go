@@ -98,7 +98,7 @@ func TestEvenVotersIsCommittedAgainAfterPreviousReleaseDropsIt(t *testing.T) {
 		dropped := committedSettings(t, leader)
 		dropped.Revision, dropped.EvenVoters = dropped.Revision+1, nil
 
-		unlock, err := leader.member().committer.Lock(t.Context()) // delays the repair
+		unlock, err := leader.member().rerouter.Lock(t.Context()) // delays the repair
 		failOnError(t, err)
 		encoded, err := json.Marshal(dropped)
 		failOnError(t, err)

@@ -38,7 +38,7 @@ func TestFinalizationRaisesLevelThatAllMembersSupport(t *testing.T) {
 						s := m.agreement.Current()
 						s.Migration.Phase = migration.Reversible
 						s.Revision++
-						failOnError(t, m.committer.Commit(&s))
+						failOnError(t, m.rerouter.Commit(&s))
 					}
 				}
 				time.Sleep(10 * time.Second)

@@ -113,11 +113,11 @@ func TestLeaderReplacesIgnoredSettingsInLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLeader(t, func(t *testing.T, l *testLeader) {
-				mustSucceed(t, l.committer.reopen())
+				mustSucceed(t, l.reopen())
 				want, late := l.agreement.Current(), l.agreement.Current()
 				outdate(&late)
-				mustSucceed(t, l.committer.Commit(&late))
-				mustSucceed(t, l.committer.reconcile(t.Context()))
+				mustSucceed(t, l.Commit(&late))
+				mustSucceed(t, l.reconcile(t.Context()))
 				got, err := decodeSettings(l.raft.Settings())
 				if err != nil || got.Revision <= want.Revision || !SameTrees(got.Routes, want.Routes) {
 					t.Errorf("settings in the log = %+v, %v, want a later revision of %+v", got, err, want)

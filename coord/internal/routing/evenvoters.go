@@ -36,8 +36,8 @@ func (a *Agreement) learnEvenVoters(x *offer) {
 }
 
 // evenVoters returns the Settings.EvenVoters that this member commits with the given revision.
-func (c *Committer) evenVoters(revision uint64) *bool {
-	even := cmp.Or(c.agreement.ownEvenVoters(), c.agreement.Current().EvenVoters)
+func (r *Rerouter) evenVoters(revision uint64) *bool {
+	even := cmp.Or(r.agreement.ownEvenVoters(), r.agreement.Current().EvenVoters)
 	if even == nil && revision == 1 {
 		return new(false)
 	}

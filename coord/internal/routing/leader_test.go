@@ -25,7 +25,7 @@ import (
 
 // testLeader is the leader of a cluster of two members, with real tiers. The follower replicates
 // the Raft log without a vote, but the test scripts its replies to a route change. A test can
-// therefore act at each step of the change. No Committer runs in the background.
+// therefore act at each step of the change. Rerouter.Run does not run.
 type testLeader struct {
 	*Rerouter
 	t        *testing.T
@@ -127,9 +127,9 @@ func newTestLeader(t *testing.T) *testLeader {
 		Agreement: a, Table: table, Raft: tree, Logger: a.log,
 		Resolve: func(string) (string, bool) { return followerServer.Address, true },
 	}
-	l.Rerouter = NewRerouter(c, NewCommitter(c))
+	l.Rerouter = NewRerouter(c)
 	s.Revision++
-	mustSucceed(t, l.committer.Commit(&s))
+	mustSucceed(t, l.Commit(&s))
 	return l
 }
 

@@ -28,22 +28,22 @@ func (s *Settings) checkReversible() error {
 
 // advanceMigration commits phase to, provided that the migration is in phase from. The caller holds
 // the lock.
-func (c *Committer) advanceMigration(from, to migration.Phase) error {
-	s := c.agreement.Current()
+func (r *Rerouter) advanceMigration(from, to migration.Phase) error {
+	s := r.agreement.Current()
 	if s.Migration.Phase != from {
 		return nil
 	}
 	s.Migration = migration.State{Phase: to}
 	s.Revision++
-	return c.Commit(&s)
+	return r.Commit(&s)
 }
 
 // EndMigration completes the finalization of a migration. It must be called on the leader.
-func (c *Committer) EndMigration(ctx context.Context) error {
-	unlock, err := c.Lock(ctx)
+func (r *Rerouter) EndMigration(ctx context.Context) error {
+	unlock, err := r.Lock(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return c.advanceMigration(migration.Finalizing, migration.None)
+	return r.advanceMigration(migration.Finalizing, migration.None)
 }

@@ -52,7 +52,7 @@ func (m testMove) pause(l *testLeader) *Settings {
 	routes, err := c.apply(s.Routes)
 	mustSucceed(l.t, err)
 	s.Revision, s.Closed, s.Move = s.Revision+1, []string{m.dir}, newMove(s.Routes, routes)
-	mustSucceed(l.t, l.committer.Commit(&s))
+	mustSucceed(l.t, l.Commit(&s))
 	return &s
 }
 
@@ -63,7 +63,7 @@ func (m testMove) expectFinished(l *testLeader, serving, redundant string) {
 	l.onMove = nil
 	for range 2 { // to resume writes, and to purge the redundant copy
 		if l.agreement.Current().Move != nil {
-			mustSucceed(l.t, l.committer.reconcile(l.t.Context()))
+			mustSucceed(l.t, l.reconcile(l.t.Context()))
 		}
 	}
 	if s := l.agreement.Current(); s.Move != nil || len(s.Closed) > 0 {
@@ -185,7 +185,7 @@ func TestMoveDoesNotSwitchAfterLaterRevision(t *testing.T) {
 	forEachPausedStep(t, func(t *testing.T, l *testLeader, m testMove, reached func() bool) {
 		l.onMove = func(*moveRequest, *moveReply) error {
 			if reached() && l.paused() {
-				return l.committer.reopen()
+				return l.reopen()
 			}
 			return nil
 		}
@@ -316,7 +316,7 @@ func TestStoresIgnoreStepsOfOutdatedRevision(t *testing.T) {
 	forBothDirections(t, func(t *testing.T, l *testLeader, m testMove) {
 		paused := m.pause(l)
 		source, destination := l.stores(paused.Move)
-		mustSucceed(t, l.committer.reopen())
+		mustSucceed(t, l.reopen())
 		znodes := []eventual.Imported{
 			{Path: m.dir, ACL: tiers.OpenACL}, {Path: m.znode(), ACL: tiers.OpenACL},
 		}
@@ -469,7 +469,7 @@ func TestConfirmationOfSwitchTransfersLateWatches(t *testing.T) {
 		s := m.pause(l)
 		mustSucceed(t, l.copyZnodes(t.Context(), s, new(MovePlan)))
 		s.Revision, s.Closed, s.Routes = s.Revision+1, nil, s.Move.To
-		mustSucceed(t, l.committer.Commit(s))
+		mustSucceed(t, l.Commit(s))
 		w := make(eventQueue, 100)
 		mustSucceed(t, l.tier(m.from).AddWatch(m.znode(), tiers.ScopePersistent, w))
 		mustSucceed(t, l.finishMove(t.Context()))

@@ -2,8 +2,8 @@
 // settings identical on all members.
 //
 // [Agreement] determines the [Settings] that the local member uses, and applies them to its
-// [Table]. On the leader, [Committer] writes them to the Raft log and [Rerouter] changes the
-// routes. The caller owns the goroutines.
+// [Table]. On the leader, [Rerouter] writes them to the Raft log and changes the routes.
+// The caller owns the goroutines.
 //
 // Package coord exports the types of a route change and the two error types under aliases.
 package routing

@@ -96,7 +96,7 @@ func TestRouteChangeDoesNotSwitchInLaterTerm(t *testing.T) {
 		if err := l.change(hideApp); !errors.Is(err, errSuperseded) {
 			t.Errorf("route change = %v, want %v", err, errSuperseded)
 		}
-		mustSucceed(t, l.committer.reconcile(t.Context()))
+		mustSucceed(t, l.reconcile(t.Context()))
 		l.expectServed(toEventual.znode(), TierStrong)
 	})
 }
