@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -40,9 +41,7 @@ func openAgentNode(cfg *Config) (*agentNode, error) {
 	if err := cfg.complete(); err != nil {
 		return a, err
 	}
-	if cfg.Name == "" {
-		cfg.Name = string(Agent)
-	}
+	cfg.Name = cmp.Or(cfg.Name, string(Agent))
 	dialer, identity, err := cfg.dialer()
 	if err != nil {
 		return a, err

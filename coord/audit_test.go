@@ -20,8 +20,8 @@ func (c completingTier) Submit(context.Context, tiers.Txn) *tiers.Pending { retu
 func TestAuditingTierIsTransparentToOrdinaryRequests(t *testing.T) {
 	m := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"}).member()
 	over := func(inner tiers.Tier) *auditingTier {
-		v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil, nil)
-		v.Feeder, v.inheritance = feederOf{inner}, m.inheritance
+		v := m.newValidatingTier(&sessions.Tier{Tier: inner})
+		v.Feeder = feederOf{inner}
 		return &auditingTier{validatingTier: v, log: m.audit}
 	}
 	wrappertest.Check(t, wrappertest.Wrapper{

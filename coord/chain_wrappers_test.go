@@ -15,8 +15,8 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type: "validatingTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil, nil)
-			v.Feeder, v.inheritance = feederOf{inner}, m.inheritance
+			v := m.newValidatingTier(&sessions.Tier{Tier: inner})
+			v.Feeder = feederOf{inner}
 			return v
 		},
 		HidesUncopied: "it wraps only a member's router, which has no cache",

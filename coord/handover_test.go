@@ -377,7 +377,7 @@ func TestForcedLeaveDoesNotWaitForCopy(t *testing.T) {
 
 func TestRepeatedLeaveOfRemovedMemberWaitsForCopy(t *testing.T) {
 	withLaggingMember(t, 8*time.Second, func(t *testing.T, l *eventualLoad, first, second *Node) {
-		failOnError(t, second.member().changeMember(t.Context(), first.Name(), leaveCluster, false))
+		failOnError(t, second.member().changeMember(t.Context(), first.Name(), membership.LeaveCluster, false))
 		until(t, "the member knows of its removal", func() bool { return first.Expelled() != nil })
 		failOnError(t, first.Leave(t.Context(), false))
 		l.expectAt("after Leave", second)

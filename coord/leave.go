@@ -10,10 +10,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// leaveCluster is the membership change that removes a running member. A member requests it only
-// for itself.
-const leaveCluster = MemberChange(membership.LeaveCluster)
-
 // Leave permanently removes this member from its cluster and marks its data directory, so that
 // [Open] rejects the directory from then on. A leader first transfers leadership.
 //
@@ -84,7 +80,7 @@ func (m *member) leave(ctx context.Context, force bool) (err error) {
 	// A removed member has no leader to ask, so the leader's notice of the removal is the only
 	// confirmation that it gets. That notice can also arrive during the call.
 	if m.removal.Err() == nil {
-		err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force)
+		err := m.changeMember(ctx, m.cfg.Name, membership.LeaveCluster, force)
 		if err != nil && m.removal.Err() == nil {
 			return err
 		}

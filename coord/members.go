@@ -19,13 +19,13 @@ var (
 	ErrExpelled = membership.ErrExpelled
 )
 
-// MemberChange is a membership operation for [Node.ChangeMember].
-type MemberChange string
+// MemberChange is a string that names a membership operation for [Node.ChangeMember].
+type MemberChange = membership.MemberChange
 
 const (
-	RemoveMember  MemberChange = "remove"  // removes the member permanently
-	PromoteMember MemberChange = "promote" // makes the member a voter once it has caught up
-	DemoteMember  MemberChange = "demote"  // makes the member a non-voting replica
+	RemoveMember  = membership.RemoveMember  // removes the member permanently
+	PromoteMember = membership.PromoteMember // makes the member a voter once it has caught up
+	DemoteMember  = membership.DemoteMember  // makes the member a non-voting replica
 )
 
 // MemberProgress describes a member and its replication progress.
@@ -105,9 +105,7 @@ func (n *Node) ChangeMember(
 func (m *member) changeMember(
 	ctx context.Context, name string, change MemberChange, force bool,
 ) error {
-	call := &membership.ChangeRequest{
-		Name: name, Change: membership.MemberChange(change), Force: force,
-	}
+	call := &membership.ChangeRequest{Name: name, Change: change, Force: force}
 	_, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
 		Method: peerrpc.MethodMember, Request: call,
 		Local: func(ctx context.Context) *peerrpc.Reply {

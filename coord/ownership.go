@@ -2,11 +2,8 @@ package coord
 
 import (
 	"path/filepath"
-	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
-	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // ownershipFile is the file in a member's data directory that records which sessions own ephemeral
@@ -25,15 +22,7 @@ func openCheckpoint(m *member) *sessions.Checkpoint {
 
 // saveCheckpoint records which sessions own ephemeral znodes in the replicated tree.
 func saveCheckpoint(m *member) {
-	err := m.owners.Save(func() (owners []tiers.SessionID) {
-		m.strong.EachSession(func(s strong.Session, _ time.Time) {
-			if s.Ephemerals > 0 {
-				owners = append(owners, s.ID)
-			}
-		})
-		return owners
-	})
-	if err != nil {
+	if err := m.owners.Save(m.table.StrongOwners); err != nil {
 		m.log.Warn("failed to save the session ownership checkpoint; after a restart, ZooKeeper clients will need a quorum to resume their sessions",
 			"err", err)
 	}

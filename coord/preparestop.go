@@ -78,5 +78,5 @@ func (m *member) demoted() []string {
 }
 
 func (m *member) suspendVote(ctx context.Context, name string) error {
-	return m.changeMember(ctx, name, MemberChange(membership.SuspendVote), false)
+	return m.changeMember(ctx, name, membership.SuspendVote, false)
 }

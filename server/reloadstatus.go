@@ -34,15 +34,8 @@ const reloadPollInterval = time.Second
 // idle server would miss the removal of a credential, and keep that credential if a later edit made
 // the file unparsable.
 func (s *Server) pollFiles() {
-	ticker := align.NewTicker(reloadPollInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			s.failedReloads() // each check reloads its files, and logs its own errors
-		case <-s.running.Done():
-			return
-		}
+	for range align.Ticks(s.running, reloadPollInterval) {
+		s.failedReloads() // each check reloads its files, and logs its own errors
 	}
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -221,11 +222,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 func countMembers(members []coord.Member) map[string]float64 {
 	n := map[string]float64{"alive": 0, "suspect": 0, "dead": 0, "left": 0}
 	for _, m := range members {
-		state := m.State
-		if state == "" {
-			state = "unknown"
-		}
-		n[state]++
+		n[cmp.Or(m.State, "unknown")]++
 	}
 	return n
 }

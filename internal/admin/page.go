@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"embed"
 	"net/http"
 	"strings"
@@ -29,11 +30,7 @@ func (h handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 	} {
 		w.Header().Set(name, value)
 	}
-	file := r.PathValue("file")
-	if file == "" {
-		file = "index.html"
-	}
-	http.ServeFileFS(w, r, page, "page/"+file)
+	http.ServeFileFS(w, r, page, "page/"+cmp.Or(r.PathValue("file"), "index.html"))
 }
 
 // disk serves the member's Disk as JSON, or null if it is currently unknown.

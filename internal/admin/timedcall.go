@@ -76,12 +76,10 @@ type pendingCall struct {
 
 func (q *pendingCall) wait() {
 	for range stallSteps {
-		step := time.NewTimer(stallStep)
 		select {
 		case <-q.done:
-			step.Stop()
 			return
-		case <-step.C:
+		case <-time.After(stallStep):
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package fleet
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+)
 
 // The seeds, which are the instances at the Join addresses, choose the voters of a fleet's first
 // cluster by single-decree Paxos. A proposer first has the seeds promise to reject lower ballots
@@ -22,12 +26,8 @@ func (b Ballot) Before(o Ballot) bool {
 	return cmp.Or(cmp.Compare(b.Round, o.Round), cmp.Compare(b.By, o.By)) < 0
 }
 
-// Founder is an instance that was chosen as one of a new cluster's first voters.
-type Founder struct {
-	Name    string `json:"name"`
-	Address string `json:"address"`
-	Newest  int    `json:"newest"` // highest feature level that it supports
-}
+// Founder is one of the first voters of a cluster.
+type Founder = membership.Founder
 
 // Acceptor is the Paxos state with which an instance takes part in choosing the first voters. A
 // change must be durable before the instance responds.

@@ -86,16 +86,10 @@ func (e *exchange) reportRival(x *Status) {
 	if m == nil || !m.Raft().Leads() {
 		return
 	}
-	e.mu.Lock()
-	due := time.Since(e.rivalLogged) >= rivalLogInterval
-	if due {
-		e.rivalLogged = time.Now()
-	}
-	e.mu.Unlock()
-	if due {
+	e.rivalLog.Do(func() {
 		e.instance.log.Error("another cluster was recovered or restored in place of this one, and both can grant the same locks; back up one of them, stop its voters, and move their directories aside",
 			"cluster", m.ClusterID(), "other", x.Cluster, "address", x.Address)
-	}
+	})
 }
 
 // LeaderErr returns an error with the absent voters and the remedy if the instance knows a cluster,
@@ -133,13 +127,5 @@ func (e *exchange) reportWait() {
 	if err == nil || e.instance.handover.stopping() {
 		return
 	}
-	e.mu.Lock()
-	due := time.Since(e.waitLogged) >= waitLogInterval
-	if due {
-		e.waitLogged = time.Now()
-	}
-	e.mu.Unlock()
-	if due {
-		e.instance.log.Warn("this instance's fleet has no leader", "err", err)
-	}
+	e.waitLog.Do(func() { e.instance.log.Warn("this instance's fleet has no leader", "err", err) })
 }

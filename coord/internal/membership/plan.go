@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -181,10 +182,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 		want[s.Name] = s
 	}
 
-	p := new(plan)
-	for _, s := range want {
-		p.stay = append(p.stay, s)
-	}
+	p := &plan{stay: slices.Collect(maps.Values(want))}
 	for _, s := range g.seats {
 		if _, stays := want[s.Name]; !stays {
 			p.leave = append(p.leave, s)

@@ -22,17 +22,9 @@ type reconciler struct {
 // gossip finds, completes changes that a previous leader left unfinished, suspends a spare
 // voter, and publishes the configuration. It never removes a member merely for being down.
 func (ms *Manager) Run(ctx context.Context) {
-	tick := align.NewTicker(pollInterval)
-	defer tick.Stop()
 	defer ms.work.Wait()
 	r := reconciler{running: ctx, reminded: make(map[string]time.Time)}
-	for {
-		var now time.Time
-		select {
-		case <-ctx.Done():
-			return
-		case now = <-tick.C:
-		}
+	for now := range align.Ticks(ctx, pollInterval) {
 		ms.onTick(now)
 		if !ms.raft.Leads() {
 			r.publisher = publisher{}

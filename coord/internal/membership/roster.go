@@ -2,6 +2,7 @@ package membership
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -90,12 +91,8 @@ func (r *Roster) Members() []Peer {
 		m.Identity, m.lastAlive = g.Identity, g.LastAlive
 		known[g.Name] = m
 	}
-	ms := make([]Peer, 0, len(known))
-	for _, m := range known {
-		ms = append(ms, m)
-	}
-	slices.SortFunc(ms, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
-	return ms
+	return slices.SortedFunc(maps.Values(known),
+		func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // Listed is like Members, but omits removed members that are no longer running.

@@ -7,7 +7,6 @@ import (
 	"net"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
-	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/store/crdt"
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
@@ -111,7 +110,7 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	sessions.RegisterOwners(r.table.sessions) // awaitClosed waits for the results
+	r.table.sessions.RegisterOwners() // awaitClosed waits for the results
 	if err := r.awaitClosed(ctx, call.Revision); err != nil {
 		return reply, err
 	}
@@ -131,10 +130,10 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 		return reply, err
 	}
 	if s.Move.Back {
-		sessions.StartLeases(r.table.sessions)
+		r.table.sessions.StartLeases()
 		reply.Checksum = importer.Checksum(s.Move.has)
 	} else if call.Adopt {
-		sessions.OpenRegistered(ctx, r.table.sessions)
+		r.table.sessions.OpenRegistered(ctx)
 	}
 	// Count the znodes before reading the version vector, so that the vector includes every
 	// deletion that the count reflects.

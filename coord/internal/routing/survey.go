@@ -74,8 +74,8 @@ func callAll[Call, Reply any](
 
 			mu.Lock()
 			defer mu.Unlock()
-			switch remote := (*peernet.RemoteError)(nil); {
-			case errors.As(err, &remote):
+			switch _, isRemote := errors.AsType[*peernet.RemoteError](err); {
+			case isRemote:
 				errs = append(errs, fmt.Errorf("member %s cannot apply the route change: %w",
 					s.Name, err))
 			case err != nil:

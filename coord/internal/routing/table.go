@@ -117,7 +117,7 @@ func (r *Table) addTrees(custom map[string]CustomTier) {
 		}
 	}
 	r.trees = []*Tree{
-		{TierStrong, r.strong, r.strong.ReadLocal, r.strongOwners, r.strong.WatchesOf},
+		{TierStrong, r.strong, r.strong.ReadLocal, r.StrongOwners, r.strong.WatchesOf},
 		{TierEventual, r.eventual, read(r.eventual), r.eventual.Owners, r.eventual.WatchesOf},
 	}
 	for _, name := range slices.Sorted(maps.Keys(custom)) {
@@ -137,7 +137,8 @@ func (r *Table) treeOf(of Route) *Tree {
 	return nil
 }
 
-func (r *Table) strongOwners() (ids []tiers.SessionID) {
+// StrongOwners returns the sessions that own ephemeral znodes in the replicated tree.
+func (r *Table) StrongOwners() (ids []tiers.SessionID) {
 	r.strong.EachSession(func(s strong.Session, _ time.Time) {
 		if s.Ephemerals > 0 {
 			ids = append(ids, s.ID)

@@ -26,14 +26,7 @@ func (r *unavailableTier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pendin
 		op, path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
 	}
 	err := r.opError(op, path)
-	results := make([]tiers.Result, len(txn.Ops))
-	for i := range results {
-		results[i].Err = tiers.ErrNotTried
-	}
-	if len(results) > 0 {
-		results[0].Err = err
-	}
-	return tiers.Completed(tiers.Receipt{Results: results}, err)
+	return tiers.Completed(tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, err)}, err)
 }
 
 func (r *unavailableTier) Follow(

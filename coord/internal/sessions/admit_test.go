@@ -39,7 +39,7 @@ func TestTerminatingSessionCannotBeAttached(t *testing.T) {
 					to.strong.afterOpen = func(id tiers.SessionID) { terminating.Store(int64(id)) }
 				} else {
 					terminating.Store(int64(l.ID))
-					sessions.Terminate(from.Manager, l.ID)
+					from.Terminate(l.ID)
 					h.expectDisconnect(t, tiers.ErrSessionExpired)
 					_, err := from.create(l.ID, "/services/a").Wait(t.Context())
 					wantErr(t, err, tiers.ErrSessionExpired)

@@ -41,23 +41,16 @@ type hostedReport struct {
 // runReports periodically reports the sessions that this member hosts to the members that opened
 // them, until ctx is canceled.
 func (n *Network) runReports(ctx context.Context, m *Manager) {
-	tick := align.NewTicker(reportInterval)
-	defer tick.Stop()
 	var reported []tiers.SessionID
 	var last time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			n.closeDeparted()
-			guests := m.Guests()
-			if len(guests) == 0 ||
-				slices.Equal(guests, reported) && now.Sub(last) < reportRepeatInterval {
-				continue
-			}
-			reported, last = guests, now
+	for now := range align.Ticks(ctx, reportInterval) {
+		n.closeDeparted()
+		guests := m.Guests()
+		if len(guests) == 0 ||
+			slices.Equal(guests, reported) && now.Sub(last) < reportRepeatInterval {
+			continue
 		}
+		reported, last = guests, now
 		n.reportToHomes(reported)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -165,7 +164,7 @@ func TestLeaseStartsForZnodesThatRouteChangeHasCopied(t *testing.T) {
 		c.mu.Lock()
 		c.owners[owner.ID] = true
 		c.mu.Unlock()
-		sessions.StartLeases(m.Manager)
+		m.Manager.StartLeases()
 		advance(2 * tick)
 		if got := m.SafeUntil(owner.ID); !got.Equal(want) {
 			t.Errorf("deadline of the owner = %v, want %v", got, want)

@@ -13,7 +13,7 @@ import (
 // OpenRegistered opens, in the eventual tier, each session that this member hosts and that the
 // replicated tree contains. The session then takes over the ephemeral znodes that a route change
 // has copied there, so that they are deleted as soon as it ends.
-func OpenRegistered(ctx context.Context, m *Manager) {
+func (m *Manager) OpenRegistered(ctx context.Context) {
 	m.mu.Lock()
 	all := slices.Collect(maps.Values(m.sessions))
 	m.mu.Unlock()
@@ -24,12 +24,12 @@ func OpenRegistered(ctx context.Context, m *Manager) {
 
 // RegisterOwners submits the pending registrations of the sessions that this member hosts, so that
 // a route change can copy their ephemeral znodes to the replicated tree.
-func RegisterOwners(m *Manager) { m.submitPending() }
+func (m *Manager) RegisterOwners() { m.submitPending() }
 
 // StartLeases starts the lease of each hosted session whose ephemeral znodes a route change has
 // copied to the replicated tree, as if the session had created them there. If a session awaits its
 // registration, the result of that starts the lease instead.
-func StartLeases(m *Manager) {
+func (m *Manager) StartLeases() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, s := range m.sessions {

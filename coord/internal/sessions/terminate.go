@@ -20,7 +20,7 @@ var (
 
 // Terminate disconnects the holder of a session that an administrator has ended, and rejects its
 // further writes. It does not block.
-func Terminate(m *Manager, id tiers.SessionID) {
+func (m *Manager) Terminate(id tiers.SessionID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if s := m.sessions[id]; s != nil {
