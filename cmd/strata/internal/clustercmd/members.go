@@ -99,10 +99,7 @@ func printMembers(w io.Writer, list []admin.MemberStatus) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NAME\tROLE\tSTATE\tBEHIND\tVERSION\tADDRESS")
 	for _, m := range list {
-		role, state, behind := m.Role, m.State, "?"
-		if role == "" {
-			role = "none"
-		}
+		role, state, behind := cmp.Or(m.Role, "none"), m.State, "?"
 		if m.Leader {
 			role += " (leader)"
 		}

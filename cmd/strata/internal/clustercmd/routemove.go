@@ -89,15 +89,12 @@ func printAffected(w io.Writer, clients []coord.AffectedClient) error {
 		}
 		return cmp.Or(text, "-")
 	}
-	rows := []string{"CLIENT\tIDENTITY\tTAG\tOPERATION\tPATH\tREQUESTS\tLAST\n"}
-	for _, c := range clients {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%d\t%s\n", cell(c.Client),
-			cell(c.Identity), cell(c.Tag), c.Operation, cell(c.Path), c.Requests,
-			c.Last.Local().Format(time.TimeOnly)))
-	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	if _, err := io.WriteString(table, strings.Join(rows, "")); err != nil {
-		return err
+	fmt.Fprintln(table, "CLIENT\tIDENTITY\tTAG\tOPERATION\tPATH\tREQUESTS\tLAST")
+	for _, c := range clients {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", cell(c.Client),
+			cell(c.Identity), cell(c.Tag), c.Operation, cell(c.Path), c.Requests,
+			c.Last.Local().Format(time.TimeOnly))
 	}
 	return table.Flush()
 }

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -205,10 +206,7 @@ func serviceState(s *admin.Status) (text string, healthy bool) {
 
 func printStatus(w io.Writer, s *admin.Status) error {
 	ready, _ := serviceState(s)
-	leader := s.Leader
-	if leader == "" {
-		leader = "none"
-	}
+	leader := cmp.Or(s.Leader, "none")
 	routes, since := make([]string, 0, len(s.Routes)), "from this member's configuration"
 	for _, r := range s.Routes {
 		routes = append(routes, r.String())
