@@ -261,10 +261,7 @@ func TestDryRunAndLimitListCoverAllMembers(t *testing.T) {
 		_, a := c.addAgent(1, "10.0.0.3:7000")
 		var trial struct {
 			Coverage clusterquery.Coverage
-			Clients  []struct {
-				gate.Victim
-				Member string
-			}
+			Clients  []gate.Victim
 		}
 		var work sync.WaitGroup
 		work.Go(func() { // lasts longer than the timeout of other queries

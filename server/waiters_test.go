@@ -220,7 +220,12 @@ func TestConnectionWithPlaceStaysOpenAtCrowdedListener(t *testing.T) {
 
 func TestOrdinaryRequestIsCountedAfterPollOnItsConnection(t *testing.T) {
 	t.Parallel()
-	srv := start(t, openNode(t, memberConfig(t)),
+	cfg := memberConfig(t)
+	cfg.CheckValues = map[string]func(string, []byte) error{"/config": func(string, []byte) error {
+		<-t.Context().Done() // keeps each write in flight
+		return t.Context().Err()
+	}}
+	srv := start(t, openNode(t, cfg),
 		Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
 	for range adminConnections() {
 		c := newAdminClient(t, srv).send("GET", "/v1/services/api?index=0", "")
@@ -232,6 +237,7 @@ func TestOrdinaryRequestIsCountedAfterPollOnItsConnection(t *testing.T) {
 		if strings.Contains(status, "503") {
 			return
 		}
+		fmt.Fprint(c, "x") // a stalled body would yield to later requests
 	}
 	t.Errorf("%d writes are in flight, want a refusal", adminConnections())
 }
