@@ -170,6 +170,21 @@ func TestSlowUploadYieldsMemoryOnlyWhenNeeded(t *testing.T) {
 	}
 }
 
+func TestSlowUploadsWithinBudgetAllSucceed(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 0)
+		const tail = 100 // takes ten seconds
+		var all []func(int, time.Duration)
+		for range 3 {
+			all = append(all, s.upload("/", testUpload+tail,
+				io.MultiReader(zeros(testUpload), io.LimitReader(trickle{}, tail))))
+		}
+		for _, expect := range all {
+			expect(http.StatusOK, 10*time.Second)
+		}
+	})
+}
+
 func TestLongestStalledUploadYieldsItsConnection(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newUploadServer(t, 0)

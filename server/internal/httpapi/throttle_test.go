@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -95,6 +97,62 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 			t.Errorf("waiting requests = %d, want 0", len(c.held))
 		}
 	})
+}
+
+// requestCounter is a sink that counts all requests.
+type requestCounter struct {
+	traffic.Sink
+	count atomic.Int64
+}
+
+func (*requestCounter) Sample(uint32) (weight int, whole, wanted bool) { return 1, true, true }
+func (c *requestCounter) Record(*traffic.Request)                      { c.count.Add(1) }
+
+func TestThrottleAccountsForEachRequestOnce(t *testing.T) {
+	const value = "/v1/config/value?path=/config/app"
+	for name, c := range map[string]struct {
+		method, target string
+		console        bool
+		during, after  int64 // the recorded requests while the handler runs, and afterwards
+		others         int   // the status of another request while the handler runs
+	}{
+		"read":          {"GET", value, false, 0, 1, http.StatusTooManyRequests},
+		"long poll":     {"GET", value + "&index=1", false, 1, 1, http.StatusOK},
+		"console read":  {"GET", value, true, 0, 0, http.StatusTooManyRequests},
+		"console write": {"PUT", value, true, 0, 1, http.StatusTooManyRequests},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				var l Limits
+				l.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
+				recorded := new(requestCounter)
+				l.Requests.Sink = recorded
+				if err := l.Gate.Set([]traffic.Limit{{Path: "/config", Concurrent: 1}}); err != nil {
+					t.Fatal(err)
+				}
+				expect := func(when string, requests int64, status int) {
+					t.Helper()
+					if got := recorded.count.Load(); got != requests {
+						t.Errorf("recorded requests %s = %d, want %d", when, got, requests)
+					}
+					w := httptest.NewRecorder()
+					l.Throttle(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).
+						ServeHTTP(w, httptest.NewRequest("GET", value, nil))
+					if got := recorded.count.Swap(requests) - requests; w.Code != status || got != 1 {
+						t.Errorf("another request %s = %d with %d records, want %d with one",
+							when, w.Code, got, status)
+					}
+				}
+
+				r := httptest.NewRequest(c.method, c.target, nil)
+				r.Header.Set(lookHeader, strconv.FormatBool(c.console))
+				l.Throttle(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+					expect("during the request", c.during, c.others)
+				})).ServeHTTP(httptest.NewRecorder(), r)
+				expect("after the request", c.after, http.StatusOK)
+			})
+		})
+	}
 }
 
 func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
