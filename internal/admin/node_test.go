@@ -100,3 +100,20 @@ func TestRouteChangeReportsItsTimeAndEmptyLists(t *testing.T) {
 		}
 	}
 }
+
+func TestAgentRoleTakesRoutesAndUpgradeFromOverview(t *testing.T) {
+	agent := Config{Status: func() Status { return Status{Role: RoleAgent} }}
+	instance := agent
+	instance.Overview = func(context.Context) (Overview, error) {
+		routes := RoutesAnswer{Routes: []coord.Route{{Prefix: "/a", Tier: coord.TierStrong}}}
+		return Overview{Routes: routes, Upgrade: &Upgrade{Level: 7}}, nil
+	}
+	for endpoint, want := range map[string]string{"GET /v1/routes": `"/a"`, "GET /v1/upgrade": `"level": 7`} {
+		if w := sendConfirmed(t, instance, endpoint, ""); !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s at an instance = %d %s, want %s", endpoint, w.Code, w.Body, want)
+		}
+		if w := sendConfirmed(t, agent, endpoint, ""); w.Code != http.StatusNotImplemented {
+			t.Errorf("%s at an agent = %d %s, want 501", endpoint, w.Code, w.Body)
+		}
+	}
+}

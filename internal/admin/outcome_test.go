@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -55,5 +56,17 @@ func TestOutcomeEndpointParsesQueryAndMapsErrorsToStatusCodes(t *testing.T) {
 			err.Error()) {
 			t.Errorf("GET = %d %s, want %d with the error", code, body, want)
 		}
+	}
+}
+
+func TestOutcomeJSONNamesWriteAndTime(t *testing.T) {
+	id, err := tiers.ParseWriteID("1-2-3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := time.Unix(1, 0)
+	got := outcomeJSON(&tiers.Outcome{Fate: tiers.FateApplied, Write: id, Time: at})
+	if got.Write != "1-2-3" || got.Time == nil || !got.Time.Equal(at) {
+		t.Errorf("outcomeJSON = %+v, want write 1-2-3 at %v", got, at)
 	}
 }
