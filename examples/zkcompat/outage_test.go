@@ -16,7 +16,7 @@ import (
 
 func TestClientReconnectsToMemberWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		for _, path := range []string{"/config/limit", "/services/api"} {
 			if _, err := c.Node(0).Put(t.Context(), path, nil); err != nil {
 				t.Fatal(err)
