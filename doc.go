@@ -43,17 +43,32 @@
 //
 // Iterators over changes run until their context is done, and then end without an error.
 //
-// # Optional integrations
+// # Extensions
 //
-// [github.com/strata-coord/strata/server] adds the ZooKeeper, HTTP and DNS listeners to a node or
-// an agent; cmd/strata is the standalone server. The subpackages of lock, discovery, config and
-// shard add fencing, rollouts and adapters for gRPC, HTTP, DNS and Prometheus.
+// The subpackages of lock, discovery, config and shard add fencing, releases, rollouts, validation
+// rules, and adapters for gRPC, HTTP, DNS and Prometheus. An application links those libraries only
+// if it imports their adapter.
 //
-// # Low-level packages
+//   - [github.com/strata-coord/strata/coord/limits] sets the cluster's rate limits.
+//   - [github.com/strata-coord/strata/traffic] describes a node's requests. Its subpackages export
+//     them to Prometheus and OpenTelemetry.
+//   - [github.com/strata-coord/strata/coord/ensemble] parses ZooKeeper's server lists.
 //
-// All other packages are low-level: tiers, session, traffic, zkcompat, admin and their subpackages,
-// and internal/recipe/large, coord/ensemble and coord/limits. They are for custom tiers, servers and
-// tools. ARCHITECTURE.md describes how the packages fit together.
+// # Servers and custom tiers
+//
+//   - [github.com/strata-coord/strata/server] adds the ZooKeeper, HTTP and DNS listeners to a node
+//     or an agent. The command cmd/strata is the standalone server.
+//   - [github.com/strata-coord/strata/zkcompat] is only the ZooKeeper listener, over any tier.
+//   - [github.com/strata-coord/strata/tiers] defines the interface on which all recipes operate,
+//     and [github.com/strata-coord/strata/session] the client's side of a session.
+//   - [github.com/strata-coord/strata/tiers/simple] builds a custom tier, and
+//     [github.com/strata-coord/strata/tiers/tiertest] tests it.
+//
+// # Compatibility
+//
+// The changelog lists every incompatible change of these packages, with its upgrade step. The
+// engines tiers/strong, tiers/eventual and tiers/readonly are the exception: package coord
+// assembles them, and only what their examples show is stable.
 package strata
 
 import (

@@ -1,6 +1,6 @@
 // Package stacks analyzes a goroutine dump of the current process to show which mutexes goroutines
-// are blocked on and which goroutines may hold them. It is a low-level package that supports the
-// stall diagnostics of package admin.
+// are blocked on and which goroutines may hold them. It supports the stall diagnostics of package
+// admin.
 //
 // Taking a dump acquires no application locks, so it works during a deadlock, but it stops the
 // world for about 10 µs per goroutine. Go does not record the holder of a mutex, so a goroutine is

@@ -1,6 +1,5 @@
 // Package crdt implements the conflict-free replicated map that stores the eventual tier's data. It
-// is a low-level package; applications use package eventual or coord instead. It is deterministic
-// and uses no clock, randomness or I/O.
+// is deterministic and uses no clock, randomness or I/O.
 //
 // A [Map] holds one [Record] for each path and owner: the greatest that it has seen, ordered by
 // (Epoch, Clock, Origin, Seq). Taking the maximum is commutative, associative and idempotent, so

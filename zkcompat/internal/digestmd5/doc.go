@@ -3,8 +3,7 @@
 // for integrity protection, confidentiality or fast reauthentication are rejected.
 //
 // Call [Begin], send [Exchange.Challenge] to the client, and verify its response with
-// [Exchange.Answer]. This is a low-level package; most applications configure zkcompat.SASL
-// instead.
+// [Exchange.Answer].
 //
 // The mechanism is obsolete. An eavesdropper can recover weak passwords, so use it only over TLS.
 package digestmd5

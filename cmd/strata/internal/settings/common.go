@@ -90,7 +90,7 @@ func (s *Common) registerLog(f *pflag.FlagSet) {
 		"log `FORMAT`: text, or json for one object per line")
 	cli.DurationVar(f, &s.listeners.LogSlower, "log-slower", 0,
 		"log requests that take at least `DURATION`, with the client's identity (default: disabled)")
-	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry collector at `URL`, using OTLP over HTTP")
+	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry collector at `URL`, using OTLP over HTTP; credentials in the URL are sent as basic authentication")
 }
 
 // Logger returns a logger with the configured level and format.
