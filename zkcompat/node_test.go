@@ -298,3 +298,47 @@ func TestListenRejectsNodeOfAnotherType(t *testing.T) {
 type foreignNode struct{}
 
 func (foreignNode) Tier() tiers.Tier { return applicationTier{} }
+
+// Both listeners save the file "ownership", so neither may overwrite the sessions of the other.
+func TestListenersOfOneAgentKeepEachOthersOwnership(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c, dir := seeded.NewCluster(t, 1), t.TempDir()
+		putAtMember(t, c, "/config/a")
+		i := c.AddAgent(func(cfg *agent.Config) { cfg.Dir, cfg.Mirror = dir, []string{"/config"} })
+		addrs := []string{c.Host(i) + ":2181", c.Host(i) + ":2182"}
+		var clients []*zkclient.Conn
+		var servers []*zkcompat.Server
+		listen := func(addr string) directListener {
+			l, err := c.Network(i).Listen(addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s, err := zkcompat.Listen(zkcompat.Config{Listen: l, Node: c.Agent(i), Logger: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { s.Close(context.Background()) })
+			servers = append(servers, s)
+			return directListener{t, c.Network(i), addr}
+		}
+		for _, addr := range addrs {
+			l := listen(addr)
+			clients = append(clients, l.connect("with a member", zkclient.Session{}))
+			l.get("with a member", clients[len(clients)-1], "/config/a")
+		}
+		<-time.After(5 * time.Second) // until the agent has saved its cache and the ownership
+
+		c.Crash(0)
+		for _, s := range servers {
+			s.Close(t.Context())
+		}
+		c.Crash(i)
+		c.Restart(i)
+		<-time.After(15 * time.Second)
+		for n, addr := range addrs {
+			l := listen(addr)
+			l.get("after the restart", l.connect("to "+addr+" after the restart", clients[n].Session()), "/config/a")
+		}
+	})
+}

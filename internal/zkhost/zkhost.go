@@ -38,7 +38,8 @@ type Host struct {
 	ServeOffline func(tiers.Tier, tiers.SafeSessions) (_ tiers.Tier, _ tiers.SafeSessions, stop func())
 	// Dir, if not empty, is where an agent's listener saves which sessions own ephemeral znodes in
 	// the replicated tree. The others can then be resumed after a restart, even without a quorum.
-	Dir string
+	Dir     string
+	Ledgers *Ledgers // provides the Ledger of Dir
 	// Login is called when a connection adds a digest identity, before any request carries it. The
 	// returned function is called after the connection has closed. It may be nil.
 	Login func(who tiers.Identity, password string) (logout func())
@@ -116,6 +117,9 @@ type Task func(ctx context.Context, disconnect func(message string))
 func (h *Host) SetDefaults() {
 	if h.Turns == nil {
 		h.Turns = turns.NewNode()
+	}
+	if h.Ledgers == nil {
+		h.Ledgers = new(Ledgers)
 	}
 	if h.Info == nil {
 		h.Info = func() Info { return Info{Mode: "standalone"} }

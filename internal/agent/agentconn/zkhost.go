@@ -32,8 +32,8 @@ func (c *Conn) NewHost(node tiers.Provider) *zkhost.Host {
 	info, inheritance := &observerInfo{conn: c}, &aclInheritance{node: node}
 	return &zkhost.Host{
 		Provider: node, Sessions: c.Sessions(), Turns: apptier.EntryOf(node.Tier()).Turns,
-		Agent: true, ServeOffline: c.serveOffline, Dir: c.dir, Login: c.Client.Login,
-		Zxid: c.Client.Zxid, ReadOnly: c.Client.Alone,
+		Agent: true, ServeOffline: c.serveOffline, Dir: c.dir, Ledgers: &c.ledgers,
+		Login: c.Client.Login, Zxid: c.Client.Zxid, ReadOnly: c.Client.Alone,
 		Alone:      func() bool { return c.Client.Member() == "" },
 		Tasks:      []zkhost.Task{inheritance.follow},
 		LocalPaths: c.localPaths, InheritsACLs: inheritance.enabled,
