@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/zkhost"
@@ -26,8 +27,21 @@ func (c *Config) findHost() (*zkhost.Host, error) {
 			return nil, fmt.Errorf("zkcompat: Config.Node is a %T: want a *coord.Node or an *agent.Agent", node)
 		}
 	}
+	if host.Provider != nil && c.replacesTierOf(host) {
+		// A client would restore its watches by the node's zxid, and so miss changes.
+		host.Zxid = func() tiers.Zxid { return 0 }
+	}
 	host.SetDefaults()
 	return host, nil
+}
+
+// replacesTierOf reports whether c.Tier serves its root from another tier than node does, so that
+// its zxids may be unrelated to the node's. A wrapper forwards the node's contracts.
+func (c *Config) replacesTierOf(node tiers.Provider) bool {
+	if c.Tier == nil || apptier.EntryOf(c.Tier) != nil {
+		return false
+	}
+	return c.Tier.Contract("/").Tier != node.Tier().Contract("/").Tier
 }
 
 // attachToHost completes the server's host, tier and session table. It must follow the validation

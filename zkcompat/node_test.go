@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
@@ -339,6 +340,44 @@ func TestListenersOfOneAgentKeepEachOthersOwnership(t *testing.T) {
 		for n, addr := range addrs {
 			l := listen(addr)
 			l.get("after the restart", l.connect("to "+addr+" after the restart", clients[n].Session()), "/config/a")
+		}
+	})
+}
+
+// The client restores its watch by the last zxid that it has seen, which must not be the node's.
+func TestListenerOfReplacedTierReportsChangeMissedDuringReconnect(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c, tier := seeded.NewCluster(t, 1), memtier.New(memtier.Options{})
+		defer tier.Close()
+		for range 10 {
+			putAtMember(t, c, "/ahead")
+		}
+		write := func(kind tiers.OpKind) {
+			op := tiers.Op{Kind: kind, Path: "/a", ACL: tiers.OpenACL, Version: tiers.AnyVersion}
+			if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write(tiers.OpCreate)
+		l := listenAt(t, c, 0, c.Node(0), func(cfg *zkcompat.Config, _ tiers.Provider) { cfg.Tier = tier })
+		first := l.connect("before the change", zkclient.Session{})
+		l.get("before the change", first, "/a")
+		first.Close()
+		write(tiers.OpSetData)
+
+		session := first.Session()
+		second, events := l.connect("after the change", session), make(chan jute.WatcherEvent, 1)
+		second.OnEvent(func(e jute.WatcherEvent) { events <- e })
+		record := jute.AppendLong(nil, session.Seen)
+		for _, paths := range [][]string{{"/a"}, {}, {}} { // data, exists and child watches
+			record = jute.AppendStrings(record, paths)
+		}
+		second.Send(jute.OpSetWatches, record, func(zkclient.Reply) {})
+		select {
+		case <-events:
+		case <-time.After(5 * time.Second):
+			t.Errorf("setWatches since zxid %d caused no event, want one for the change of /a", session.Seen)
 		}
 	})
 }
