@@ -154,9 +154,9 @@ func (h handler) runRestore(r *http.Request) (done coord.Restored, err error) {
 	}
 	switch wait := r.URL.Query().Get("wait"); wait {
 	case "", "all":
-		done, err = node.Restore(r.Context(), r.Body)
+		done, err = node.Restore(r.Context(), spooledBody(r))
 	case "none":
-		done, err = node.RestoreNow(r.Context(), r.Body)
+		done, err = node.RestoreNow(r.Context(), spooledBody(r))
 	default:
 		return done, badRequest(fmt.Errorf("wait=%q: want all or none", wait))
 	}

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +23,8 @@ const (
 	smallBody = 64 << 10
 	// An upload waits for memory for up to maxMemoryWait in total, and checks every memoryPoll.
 	maxMemoryWait, memoryPoll = 5 * time.Second, 10 * time.Millisecond
-	// slowUpload is the time to arrive, apart from waits for memory, after which an upload is slow.
+	// An upload is slow if it takes slowUpload, apart from waits for memory, to receive its next
+	// smallBody bytes or its end.
 	slowUpload = time.Second
 )
 
@@ -36,35 +36,39 @@ var errUploadsFull = httpjson.Errorf(http.StatusServiceUnavailable,
 //
 // Memory is charged as a body arrives, so that a declared length reserves nothing, and is returned
 // when the handler ends. Partial bodies could fill the budget and wait for each other, so one
-// upload at a time may exceed it. That also admits a value that is larger than the budget. The
-// others wait, and end any slow upload that holds memory.
+// upload at a time is exempt from it. That also admits a value that is larger than the budget. The
+// others wait, and end any slow upload that holds memory. They never end one that makes progress,
+// because clients that retry would then keep ending each other.
 //
 // A body occupies its connection while the handler is blocked in Read. Beyond maxReading such
-// bodies, the one that has been blocked longest is ended. Refusing the newcomer instead would let
-// stalled clients lock out all others.
+// bodies, those that have been blocked longest are ended once they are slow, which spares a burst of
+// requests from distant clients. Beyond twice as many, they are ended immediately. Refusing the
+// newcomer instead would let stalled clients lock out all others.
 type uploads struct {
 	maxBytes   func() int64 // nil means no limit
 	maxReading int          // 0 means no limit
 
 	mu        sync.Mutex // guards the fields below
 	bytes     int64      // the sum of body.size
-	overdrawn *body      // the upload that may exceed maxBytes, or nil
+	overdrawn *body      // the upload that is exempt from maxBytes, or nil
 	reading   []*body    // the bodies in Read, the longest blocked first
 }
 
 // body is a request body that uploads limits.
 type body struct {
 	io.ReadCloser
-	uploads  *uploads
-	request  *http.Request
-	control  *http.ResponseController
-	buffered bool // the handler keeps the body in memory
+	uploads *uploads
+	request *http.Request
+	control *http.ResponseController
+	spooled bool // the handler writes the body to a file
 
 	// uploads.mu guards the fields below.
-	began    time.Time     // the first Read
+	slowAt   time.Time     // when the upload becomes slow; zero before the first Read
 	waited   time.Duration // for memory
-	size     int64         // the bytes in memory
+	received int64
+	size     int64 // the bytes in memory
 	complete bool
+	surplus  bool // the current Read is beyond maxReading, and ends at slowAt
 	ended    bool // Read returns errUploadsFull
 }
 
@@ -72,10 +76,7 @@ type body struct {
 func (u *uploads) limit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != nil && r.Body != http.NoBody {
-			b := &body{
-				ReadCloser: r.Body, uploads: u, request: r, control: http.NewResponseController(w),
-				buffered: !strings.HasPrefix(r.URL.Path, "/v1/restore"), // a backup goes to a file
-			}
+			b := &body{ReadCloser: r.Body, uploads: u, request: r, control: http.NewResponseController(w)}
 			// Set a deadline now, because net/http drains any unread body before it responds.
 			b.setDeadline(time.Now().Add(maxPause))
 			r.Body = b
@@ -85,16 +86,24 @@ func (u *uploads) limit(next http.Handler) http.Handler {
 	})
 }
 
+// spooledBody returns the body of r for a handler that writes it to a file. It is not charged to
+// the memory budget.
+func spooledBody(r *http.Request) io.Reader {
+	if b, ok := r.Body.(*body); ok {
+		b.spooled = true
+	}
+	return r.Body
+}
+
 func (b *body) Read(p []byte) (n int, err error) {
 	u := b.uploads
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if b.began.IsZero() {
-		b.began = time.Now()
+	if b.slowAt.IsZero() {
+		b.slowAt = time.Now().Add(slowUpload)
 	}
-	if u.maxReading > 0 && len(u.reading) >= u.maxReading {
-		u.reading[0].end()
-	}
+	u.freeConnection()
+	b.surplus = false
 	u.reading = append(u.reading, b)
 	defer b.unlist()
 
@@ -103,11 +112,18 @@ func (b *body) Read(p []byte) (n int, err error) {
 		b.setDeadline(time.Now().Add(maxPause))
 		u.unlocked(func() { n, err = b.ReadCloser.Read(p) })
 	}
+	if b.surplus && b.isSlow() {
+		b.end()
+	}
 	if b.ended {
 		return 0, errUploadsFull
 	}
 
-	if b.buffered {
+	if b.received%smallBody+int64(n) >= smallBody {
+		b.slowAt = time.Now().Add(slowUpload)
+	}
+	b.received += int64(n)
+	if !b.spooled {
 		b.size += int64(n)
 		u.bytes += int64(n)
 	}
@@ -116,6 +132,29 @@ func (b *body) Read(p []byte) (n int, err error) {
 		b.setDeadline(time.Time{}) // the deadline applies only to the body
 	}
 	return n, err
+}
+
+// freeConnection applies maxReading before a body is added to u.reading. The caller must hold u.mu.
+func (u *uploads) freeConnection() {
+	surplus := len(u.reading) - u.maxReading
+	if u.maxReading == 0 || surplus < 0 {
+		return
+	}
+	b := u.reading[surplus] // the earlier ones are already marked
+	b.surplus = true
+	b.setDeadline(b.slowAt)
+	if surplus >= u.maxReading {
+		u.reading[0].end()
+	}
+}
+
+// isFull reports whether the memory budget is used up. The caller must hold u.mu.
+func (u *uploads) isFull() bool {
+	charged := u.bytes
+	if u.overdrawn != nil {
+		charged -= u.overdrawn.size
+	}
+	return u.maxBytes != nil && charged >= u.maxBytes()
 }
 
 // unlocked calls f without u.mu, which the caller must hold.
@@ -129,28 +168,31 @@ func (u *uploads) unlocked(f func()) {
 // awaitMemory releases while it sleeps.
 func (b *body) awaitMemory() {
 	u := b.uploads
-	for !b.ended && b.size > smallBody && u.maxBytes != nil && u.bytes >= u.maxBytes() {
+	for !b.ended && b.size > smallBody && u.isFull() {
 		if u.overdrawn == nil || u.overdrawn == b {
 			u.overdrawn = b
 			return
 		}
-		if i := slices.IndexFunc(u.reading, (*body).isSlow); i >= 0 {
+		if i := slices.IndexFunc(u.reading, (*body).wastesMemory); i >= 0 {
 			u.reading[i].end()
 		}
 
 		start := time.Now()
 		u.unlocked(func() { time.Sleep(memoryPoll) })
-		b.waited += time.Since(start)
-		if b.request.Context().Err() != nil || b.waited >= maxMemoryWait {
+		slept := time.Since(start)
+		b.waited += slept
+		b.slowAt = b.slowAt.Add(slept)
+		if b.surplus || b.request.Context().Err() != nil || b.waited >= maxMemoryWait {
 			b.end()
 		}
 	}
 }
 
-// isSlow reports whether b holds memory for a slow client. The caller must hold uploads.mu.
-func (b *body) isSlow() bool {
-	return b.size > smallBody && time.Since(b.began)-b.waited > slowUpload
-}
+// isSlow reports whether b has missed slowUpload. The caller must hold uploads.mu.
+func (b *body) isSlow() bool { return !time.Now().Before(b.slowAt) }
+
+// wastesMemory reports whether b holds memory for a slow client. The caller must hold uploads.mu.
+func (b *body) wastesMemory() bool { return b.size > smallBody && b.isSlow() }
 
 // end makes the current and all further reads fail. The caller must hold uploads.mu.
 func (b *body) end() {

@@ -31,7 +31,7 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request, node Nod
 	audited := audit.Context(r.Context(), true)
 	log.InfoContext(audited, "audit: subtree restore started")
 	logqueue.Flush(r.Context(), log)
-	report, err := node.RestoreSubtree(r.Context(), r.Body, options)
+	report, err := node.RestoreSubtree(r.Context(), spooledBody(r), options)
 	log.InfoContext(audited, "audit: subtree restore finished",
 		"complete", err == nil && report.Failed == 0,
 		"created", report.Created, "overwritten", report.Overwritten)

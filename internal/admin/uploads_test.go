@@ -7,12 +7,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
@@ -49,7 +51,11 @@ func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
-		if _, err := io.Copy(io.Discard, r.Body); err != nil {
+		var body io.Reader = r.Body
+		if r.URL.Path == "/v1/restore" {
+			body = spooledBody(r)
+		}
+		if _, err := io.Copy(io.Discard, body); err != nil {
 			httpjson.Error(w, httpjson.BadRequest("read the body: %w", err))
 			return
 		}
@@ -139,6 +145,7 @@ func TestFullUploadBudgetRefusesOnlyLargeBodies(t *testing.T) {
 		const writeTime = time.Minute // longer than any read deadline
 		s := newUploadServer(t, writeTime)
 		oversized := s.upload("/", 2*testBudget, zeros(2*testBudget))
+		filler := s.upload("/", testBudget, zeros(testBudget))
 		large := s.upload("/", testUpload, zeros(testUpload))
 		small := s.upload("/", smallBody, zeros(smallBody))
 		backup := s.upload("/v1/restore", 2*testBudget, zeros(2*testBudget))
@@ -146,6 +153,7 @@ func TestFullUploadBudgetRefusesOnlyLargeBodies(t *testing.T) {
 		small(http.StatusOK, writeTime)
 		backup(http.StatusOK, writeTime)
 		oversized(http.StatusOK, writeTime)
+		filler(http.StatusOK, writeTime)
 	})
 }
 
@@ -157,7 +165,7 @@ func TestSlowUploadYieldsMemoryOnlyWhenNeeded(t *testing.T) {
 				const small = 100 // takes ten seconds
 				harmless := s.upload("/", small, io.LimitReader(trickle{}, small))
 				slow := s.upload("/", 4*testBudget, io.MultiReader(zeros(2*testBudget), rest))
-				s.upload("/", testUpload, zeros(testUpload))(http.StatusOK, 2*slowUpload)
+				s.upload("/", 2*testBudget, zeros(2*testBudget))(http.StatusOK, 2*slowUpload)
 				slow(http.StatusServiceUnavailable, 2*slowUpload)
 				harmless(http.StatusOK, 10*time.Second)
 
@@ -205,4 +213,97 @@ func TestUnreadBodyDoesNotDelayRefusal(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		newUploadServer(t, 0).upload("/refused", 1000, zeros(1))(http.StatusForbidden, maxDrain)
 	})
+}
+
+// steady returns smallBody bytes every 100 milliseconds, as a slow link does.
+type steady struct{ left int }
+
+func (s *steady) Read(p []byte) (int, error) {
+	if s.left == 0 {
+		time.Sleep(100 * time.Millisecond)
+		s.left = smallBody
+	}
+	n := min(len(p), s.left)
+	s.left -= n
+	return n, nil
+}
+
+func TestUploadBeyondBudgetLeavesItToOthers(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, time.Minute)
+		oversized := s.upload("/", 2*testBudget, zeros(2*testBudget))
+		s.upload("/", testUpload, zeros(testUpload))(http.StatusOK, time.Minute)
+		oversized(http.StatusOK, time.Minute)
+	})
+}
+
+// If such uploads ended each other, clients that retry would never finish.
+func TestProgressingUploadsDoNotEndEachOther(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 0)
+		const length = testBudget + testUpload // takes eight seconds
+		first := s.upload("/", length, io.LimitReader(new(steady), length))
+		second := s.upload("/", length, io.LimitReader(new(steady), length))
+		first(http.StatusOK, 10*time.Second)
+		second(http.StatusOK, 10*time.Second)
+	})
+}
+
+func TestBurstOfPromptBodiesKeepsItsConnections(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 0)
+		const length = 3 // takes 300 milliseconds, like a round trip for "Expect: 100-continue"
+		var all []func(int, time.Duration)
+		for range 2 * testReading {
+			all = append(all, s.upload("/", length, io.LimitReader(trickle{}, length)))
+		}
+		for _, expect := range all {
+			expect(http.StatusOK, slowUpload)
+		}
+	})
+}
+
+func TestFloodOfStalledBodiesYieldsConnections(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newUploadServer(t, 0)
+		var stalled []func(int, time.Duration)
+		for range 2*testReading + 1 {
+			stalled = append(stalled, s.upload("/", 100, zeros(1)))
+		}
+		stalled[0](http.StatusServiceUnavailable, 0)
+		for _, expect := range stalled[1 : testReading+1] {
+			expect(http.StatusServiceUnavailable, slowUpload)
+		}
+		stalled[testReading+1](http.StatusBadRequest, maxPause+maxDrain)
+	})
+}
+
+func TestRestoresUseNoUploadBudget(t *testing.T) {
+	for _, path := range []string{"/v1/restore", "/commands/restore", "/commands/rest"} {
+		faketime.Test(t, func(t *testing.T) {
+			h, err := Handler(Config{
+				Status: func() Status { return Status{} },
+				UploadBytes: func() int64 {
+					t.Errorf("POST %s uses the budget for uploads", path)
+					return 2 * testUpload
+				},
+				Node: FakeNode{OnRestore: func(r io.Reader) (coord.Restored, error) {
+					_, err := io.CopyN(io.Discard, r, 2*smallBody)
+					return coord.Restored{}, err
+				}}.Open,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r := httptest.NewRequest(http.MethodPost, "http://localhost"+path, zeros(testUpload))
+			r.RemoteAddr = "127.0.0.1:1"
+			r.Header.Set("Strata-Confirm", "restore")
+			r.Header.Set("Content-Type", "application/octet-stream")
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, r)
+			if w.Code != http.StatusOK {
+				t.Errorf("POST %s = %d %s, want 200", path, w.Code, w.Body)
+			}
+		})
+	}
 }
