@@ -16,7 +16,7 @@ import (
 // TracedStep is a tracing span that the leader records for the commit or the disk write of a traced
 // transaction.
 type TracedStep struct {
-	Parent     string // parent span; see requestctx.WithTrace
+	Parent     string // parent span, as a W3C traceparent
 	Name       string
 	Begin, End time.Time
 	Leader     string
