@@ -95,7 +95,22 @@ func TestDiffHasFormatOfGNUDiff(t *testing.T) {
 	}
 }
 
-func TestDiffOfSmallTextsApplies(t *testing.T) {
+// fewestEdits returns the length of the shortest diff, by dynamic programming.
+func fewestEdits(a, b []string) int {
+	common := make([]int, len(b)+1) // the longest common subsequence with each prefix of b
+	for _, line := range a {
+		previous := slices.Clone(common)
+		for j := range b {
+			common[j+1] = max(common[j], previous[j+1])
+			if line == b[j] {
+				common[j+1] = previous[j] + 1
+			}
+		}
+	}
+	return len(a) + len(b) - 2*common[len(b)]
+}
+
+func TestDiffOfSmallTextsAppliesAndIsShortest(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	parts := []string{"a\n", "\n", "b\n", "-", "+\r\n", "@@ ", "\\", "é", "\xff\n", "--- a\n"}
 	text := func() (s string) {
@@ -106,7 +121,10 @@ func TestDiffOfSmallTextsApplies(t *testing.T) {
 		return s
 	}
 	for range 3000 {
-		applyDiff(t, text(), text())
+		from, to := text(), text()
+		if got, want := applyDiff(t, from, to), fewestEdits(splitLines(from), splitLines(to)); got != want {
+			t.Fatalf("diff of %q and %q has %d edits, want %d", from, to, got, want)
+		}
 	}
 }
 
@@ -166,6 +184,31 @@ func TestDiffAlignsRepeatedLinesAtUniqueOnes(t *testing.T) {
 		{"swapped blocks", join(unique), join(tail, middle, head), 4 * block},
 		{"one change without unique lines", repeated + repeated, repeated + "c\n" + repeated, 1},
 		{"one field of each record", records, strings.ReplaceAll(records, "false", "true"), 2 * 100},
+	} {
+		if got := applyDiff(t, c.from, c.to); got != c.want {
+			t.Errorf("%s: diff has %d edits, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestDiffMarksOnlyChangedLinesAmongRepeatedOnes(t *testing.T) {
+	var section, records string
+	for i := range 100 {
+		section += fmt.Sprintf("  key%d: %[1]d\n", i)
+		records += fmt.Sprintf("- name: web%d\n  cpu: 1\n  tls: true\n  zone: a\n  timeout: 5\n", i)
+	}
+	environments := "staging:\n" + section + "production:\n"
+	table := strings.Repeat("a\nb\nc\n", 300)
+	edit := func(text string, pairs ...string) string { return strings.NewReplacer(pairs...).Replace(text) }
+	for _, c := range []struct {
+		name, from, to string
+		want           int
+	}{
+		{"two keys of one environment", environments + section,
+			environments + edit(section, ": 3\n", ": 0\n", ": 96\n", ": 0\n"), 4},
+		{"two fields of each record", records, edit(records, "cpu: 1", "cpu: 2", "timeout: 5", "timeout: 9"), 400},
+		{"renamed records", records, edit(records, "web", "api"), 200},
+		{"both ends of a table", "c\n" + table + "c\n", "b\n" + table + "b\n", 4},
 	} {
 		if got := applyDiff(t, c.from, c.to); got != c.want {
 			t.Errorf("%s: diff has %d edits, want %d", c.name, got, c.want)
