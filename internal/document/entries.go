@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/strata-coord/strata/internal/lazyre"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
@@ -21,14 +22,19 @@ var ErrNotMapping = errors.New("want lines of KEY: VALUE")
 
 // These errors do not quote the file, because an unquoted password can look like a tag or an alias.
 var (
-	errTag      = errors.New(`the YAML tag is unsupported or does not match its value: remove it, or quote a value that starts with "!"`)
-	errAnchor   = errors.New(`the YAML anchor has no value: quote a value that starts with "&"`)
-	errAlias    = errors.New(`the YAML alias has no anchor: quote a value that starts with "*"`)
-	errEscape   = errors.New(`a backslash in double quotes starts an invalid YAML escape: use single quotes, or write a path with forward slashes`)
-	errMerge    = errors.New(`the YAML merge key "<<" is unsupported: repeat the keys`)
-	errKey      = errors.New("the YAML key is a list or a mapping: want a name")
-	errAliasing = fmt.Errorf("the YAML aliases stand for more than %d values", maxAliasedNodes)
+	errTag       = errors.New(`the YAML tag is unsupported or does not match its value: remove it, or quote a value that starts with "!"`)
+	errAnchor    = errors.New(`the YAML anchor has no value: quote a value that starts with "&"`)
+	errAlias     = errors.New(`the YAML alias has no anchor: quote a value that starts with "*"`)
+	errEscape    = errors.New(`a backslash in double quotes starts an invalid YAML escape: use single quotes, or write a path with forward slashes`)
+	errLineBreak = errors.New(`a Unicode line break (U+0085, U+2028 or U+2029) would change the value: remove it, or write it as an escape in double quotes`)
+	errMerge     = errors.New(`the YAML merge key "<<" is unsupported: repeat the keys`)
+	errKey       = errors.New("the YAML key is a list or a mapping: want a name")
+	errAliasing  = fmt.Errorf("the YAML aliases stand for more than %d values", maxAliasedNodes)
 )
+
+// foldedLineBreak matches the characters that the library takes for line ends, where it would
+// silently replace them or drop the adjacent white space.
+var foldedLineBreak = lazyre.New(`\x{85}|[ \t][\x{2028}\x{2029}]|[\x{2028}\x{2029}]\s`)
 
 // Entry is a key of the top-level mapping of a YAML file, with its value.
 type Entry struct {
@@ -58,6 +64,9 @@ func ParseEntries(data []byte) (entries []Entry, err error) {
 		return nil, err
 	}
 	text := respell(string([]rune(string(data))))
+	if at := foldedLineBreak().FindStringIndex(text); at != nil {
+		return nil, &Error{Line: 1 + strings.Count(text[:at[0]], "\n"), Err: errLineBreak}
+	}
 	roots, err := parseStream(text)
 	if err != nil {
 		return nil, locateSyntaxError(text, err)
@@ -80,7 +89,7 @@ func ParseEntries(data []byte) (entries []Entry, err error) {
 	return entries, nil
 }
 
-// parseStream returns the roots of the documents before the first empty one.
+// parseStream returns the roots of the documents before the first empty one, except for null.
 func parseStream(text string) (roots []*yaml.Node, err error) {
 	for stream := newYAMLDecoder([]byte(text)); ; {
 		var doc yaml.Node
@@ -89,10 +98,11 @@ func parseStream(text string) (roots []*yaml.Node, err error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if doc.Content[0].Tag == "!!null" {
+		if root := doc.Content[0]; root.Tag != "!!null" {
+			roots = append(roots, root)
+		} else if root.Value == "" {
 			return roots, nil
 		}
-		roots = append(roots, doc.Content[0])
 	}
 }
 

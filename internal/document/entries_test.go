@@ -72,6 +72,10 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"script", "k:\n- e: |\n    a # b\n    \t{c:d}\n\n    # it's\n  z: {a:b}\n", "k=[[e=<a # b\n\t{c:d}\n\n# it's> z=[a=<b>]]]"},
 	{"script in a list", "k:\n  - >\n   a\n   *b\n  - {a:b}\n", "k=[<a *b> [a=<b>]]"},
 	{"continued value", "k: a\n  'b\n  *c\nz: {a:b}", "k=<a 'b *c> z=[a=<b>]"},
+	{"tab in a continued value", "k: a\n  b\tc\t# d\nz: 1", "k=<a bc> z=<1>"},
+	{"options on their own lines", "k:\n- e: curl\n    now\n    -H 'Host: a'\n    url \n\n  z: 1", "k=[[e=<curl now -H 'Host: a' url> z=<1>]]"},
+	{"comment among options", "k: a\n  -b\n  # c\n  -d\n    e\nz: 1", "k=<a -b # c -d\n  e> z=<1>"},
+	{"misindented list", "k:\n  - a\n   - b # c\n  - d\n", "k=[<a - b # c> <d>]"},
 	{"comment below a value", "k: v\n  # Z\x1b\nz: 1", "k=<v> z=<1>"},
 	{"value below its key in brackets", "k: {a:\n  h:1}", "k=[a=<h:1>]"},
 	{"continued quote", "k: \"a\n  # b\"", "k=<a # b>"},
@@ -81,6 +85,8 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"CRLF and BOM", "\ufeffk: |\r\n  a\r\n  b\r\nz: 1\r\n", "k=<a\nb> z=<1>"},
 	{"directive", "%YAML 1.2\n---\nk: v\n...\n", "k=<v>"},
 	{"several documents", "---\na: 1\n---\nb: 2\n...\nc: 3\n", "a=<1> b=<2> c=<3>"},
+	{"null document", "a: 1\n---\n~\n---\nb: 2\n", "a=<1> b=<2>"},
+	{"line separator in quotes", "k: 'a\u2028b'", "k=<a\u2028b>"},
 	{"empty document", "a: 1\n---\n---\nb: 2\n", "a=<1>"},
 }
 
@@ -93,6 +99,11 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 		"bob: {a: hunter2\n":          "line 4: did not find expected ',' or '}'",
 		"bob: 'hunter2\x01'\nz: 1\n":  "line 4: control characters",
 		"bob:\n\ta: hunter2\n":        "line 5: found character that cannot start any token: indent with spaces",
+		"bob: [{a: hunter2,}}]\n":     "line 4: did not find expected ',' or ']'",
+		"bob: x\n  a:\n  - hunter2\n": "line 5: mapping values are not allowed",
+		"bob: 'hunter2\u0085'\n":      "line 4: a Unicode line break",
+		"bob: |\n  hunter2 \u2028\n":  "line 5: a Unicode line break",
+		"bob: x\n  -y\u0085\n  z\n":   "line 5: a Unicode line break",
 		"bob: @hunter2":               "line 4: found character",
 		`bob: "C:\hunter2"`:           "line 4: a backslash",
 		`bob: "C:\Users\hunter2"`:     "line 4: a backslash",
@@ -103,6 +114,22 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 			t.Errorf("%q: ParseEntries = %v, want %q and no password", text, err, want)
 		}
 	}
+}
+
+// A typo must not hang a start or a reload.
+func TestRespellingEndsForAnySequenceOfPunctuation(t *testing.T) {
+	var extend func(text string, more int)
+	extend = func(text string, more int) {
+		if got, want := strings.Count(respell(text), "\n"), strings.Count(text, "\n"); got != want {
+			t.Errorf("respell(%q) has %d line ends, want %d", text, got, want)
+		}
+		for _, c := range "[]{},:-a \n" {
+			if more > 0 {
+				extend(text+string(c), more-1)
+			}
+		}
+	}
+	extend("k: ", 4)
 }
 
 func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/strata-coord/strata/internal/lazyre"
 )
 
@@ -22,6 +24,7 @@ import (
 //	"a\/b"                     "a/b"
 //	tabs between tokens        spaces, or nothing in an indentation
 //	a value below its key      the value, indented
+//	a value continued by -x    the value, in quotes; see [respeller.foldOptions]
 //	&my.name, *my.name         &1, *1
 //
 // A custom tag, and an alias without an anchor, become an [escapedTag]. They are usually the start
@@ -66,6 +69,8 @@ var (
 	lineMarkers   = lazyre.New(`^(?m:(---|[-?:])([ \t]+|$))*`)
 	documentEnd   = lazyre.New(`^\.\.\.(?m:[ \t]+|$)`)
 	keyColon      = lazyre.New(`^[ \t]*:(?m:[ \t]+|$)`)
+	valueEnd      = lazyre.New(`^[ \t]*\n`)
+	notPlainLine  = lazyre.New(`:(\s|$)|(^|\s)#`)
 	spaceComment  = lazyre.New(`^[ \t]*(#.*)?`)
 	quotedScalar  = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
 	jsonEscape    = lazyre.New(`(?i)\\ud[89ab]\w\w\\ud[c-f]\w\w|\\.`)
@@ -107,7 +112,11 @@ func (r *respeller) line() {
 	blank := r.rest == "" || r.at("#\n")
 	continues := r.value == blockValue || r.value == plainValue && !blank
 	if continues && len(spaces) > r.parent {
-		r.out.WriteString(indent + r.take(restOfLine))
+		r.out.WriteString(indent)
+		if r.value == plainValue {
+			r.out.WriteString(r.takePlain(blockEnd))
+		}
+		r.out.WriteString(r.take(restOfLine))
 		return
 	}
 
@@ -160,7 +169,60 @@ func (r *respeller) blockNode() (string, valueForm) {
 	case r.at("%") && r.parent >= 0: // otherwise a directive
 		return text + r.plain(blockEnd, flowUnsafe), plainValue
 	}
-	return text + r.plain(blockEnd, blockUnsafe), plainValue
+	first := r.takePlain(blockEnd)
+	if folded, ok := r.foldOptions(first); ok {
+		return text + folded, completeValue
+	}
+	return text + quoteIf(blockUnsafe, first), plainValue
+}
+
+// foldOptions consumes the lines that continue a plain value, if one of them starts with "-", as
+// the options of a command do. It returns the value in quotes. That line and the following ones are
+// read as a folded block, in which ": " and " #" are text:
+//
+//	check-command: curl
+//	  -H 'Host: web' localhost
+func (r *respeller) foldOptions(first string) (quoted string, ok bool) {
+	end := valueEnd().FindString(r.rest)
+	if end == "" || r.parent < 0 {
+		return "", false
+	}
+
+	head := []string{first} // the lines before the block
+	var margin string       // the indentation of the block
+	var start, size int     // the offsets of the block and of its end in r.rest
+	offset := len(end)
+	for line := range strings.Lines(r.rest[offset:]) {
+		text := strings.TrimLeft(line, " ")
+		indent, blank := len(line)-len(text), strings.TrimSpace(text) == ""
+		if !blank && indent <= r.parent {
+			break
+		}
+		switch {
+		case start > 0:
+		case strings.HasPrefix(text, "-"):
+			start, margin = offset, line[:indent]
+		case notPlainLine().MatchString(text):
+			return "", false
+		default:
+			head = append(head, strings.ReplaceAll(strings.Trim(text, " \t\n"), "\t", ""))
+		}
+		if !blank {
+			size = offset + len(strings.TrimRight(line, " \n"))
+		}
+		offset += len(line)
+	}
+	if start == 0 {
+		return "", false
+	}
+
+	block := "value: >-\n" + margin + strings.Join(head, "\n"+margin) + "\n" + r.rest[start:size]
+	var folded struct{ Value string }
+	if foldedLineBreak().MatchString(block) || yaml.Unmarshal([]byte(block), &folded) != nil {
+		return "", false
+	}
+	lineEnds := strings.Count(r.takeBytes(size), "\n")
+	return strconv.Quote(folded.Value) + strings.Repeat("\n", lineEnds), true
 }
 
 // flow consumes a list or a mapping in brackets, and returns its new spelling.
@@ -181,6 +243,7 @@ func (r *respeller) flow() string {
 		case r.at(closer):
 			out.WriteString(r.takeBytes(1))
 			closer, closers = closers[len(closers)-1], closers[:len(closers)-1]
+			atKey = false
 			if len(closers) == 0 {
 				return out.String()
 			}
@@ -209,7 +272,8 @@ func (r *respeller) flow() string {
 }
 
 // properties consumes any tags, anchors and aliases, and returns their new spelling.
-func (r *respeller) properties(pattern func() *regexp.Regexp) (text string) {
+func (r *respeller) properties(pattern func() *regexp.Regexp) string {
+	var out strings.Builder
 	for r.at("!&*") {
 		token := r.take(pattern)
 		kind, name := token[:1], strings.TrimSpace(token[1:])
@@ -222,17 +286,24 @@ func (r *respeller) properties(pattern func() *regexp.Regexp) (text string) {
 		case !coreTag().MatchString(token):
 			token = escapedTag + url.QueryEscape(token)
 		}
-		text += token + " "
+		out.WriteString(token + " ")
 		r.take(lineIndent)
 	}
-	return text
+	return out.String()
 }
 
 // plain consumes a scalar without quotes, and quotes it if it matches unsafe.
 func (r *respeller) plain(end, unsafe func() *regexp.Regexp) string {
-	text := r.takeBytes(end().FindStringIndex(r.rest)[0])
-	// YAML would keep a tab, which would change the passwords and paths that are in use.
-	text = strings.ReplaceAll(text, "\t", "")
+	return quoteIf(unsafe, r.takePlain(end))
+}
+
+// takePlain consumes the text before the first match of end, and returns it without tabs. YAML would
+// keep them, which would change the passwords and paths that are in use.
+func (r *respeller) takePlain(end func() *regexp.Regexp) string {
+	return strings.ReplaceAll(r.takeBytes(end().FindStringIndex(r.rest)[0]), "\t", "")
+}
+
+func quoteIf(unsafe func() *regexp.Regexp, text string) string {
 	if unsafe().MatchString(text) {
 		return strconv.Quote(text) // YAML has all of Go's escapes
 	}
