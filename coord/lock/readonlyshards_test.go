@@ -1,6 +1,8 @@
 package lock_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,12 +12,23 @@ import (
 
 func TestShardGroupOnReadonlyRouteIncludesLaggingInstance(t *testing.T) {
 	withLaggingClient(t, 0, func(c laggingClients) {
-		spec := shard.Spec{Shards: 4}
-		first, err := shard.Join(c.ctx, c.current, path, shard.Config{Spec: spec, Addr: "a:1"})
+		var primaries [4]atomic.Int32
+		cfg := shard.Config{Spec: shard.Spec{Shards: len(primaries)}, Addr: "a:1"}
+		cfg.Primary = func(ctx context.Context, n int, _ int64, ready func()) {
+			if primaries[n].Add(1) > 1 {
+				c.Errorf("shard %d has two primaries", n)
+			}
+			defer primaries[n].Add(-1)
+			ready()
+			<-ctx.Done()
+			time.Sleep(100 * time.Millisecond) // the successor must wait for the return
+		}
+		first, err := shard.Join(c.ctx, c.current, path, cfg)
 		c.check(nil, err)
 		defer first.Close()
 		c.check(shard.Inspect(c.ctx, c.client, path))
-		second, err := shard.Join(c.ctx, c.client, path, shard.Config{Spec: spec, Addr: "b:1"})
+		cfg.Addr = "b:1"
+		second, err := shard.Join(c.ctx, c.client, path, cfg)
 		c.check(nil, err)
 		defer second.Close()
 		polltest.Until(c.T, "an even assignment", 100*time.Millisecond, 30*time.Second, func() bool {
