@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -178,7 +179,7 @@ func (b *body) awaitMemory() {
 		}
 
 		start := time.Now()
-		u.unlocked(func() { time.Sleep(memoryPoll) })
+		u.unlocked(func() { _ = retry.Sleep(b.request.Context(), memoryPoll) }) // checked below
 		slept := time.Since(start)
 		b.waited += slept
 		b.slowAt = b.slowAt.Add(slept)

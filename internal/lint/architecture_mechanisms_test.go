@@ -26,11 +26,10 @@ var mechanisms = []mechanism{
 		find:   findRenames,
 		exceptions: []string{
 			"internal/sys/atomicfile",
-			"internal/lease/leasefile",        // must not wait for an fsync; losing the file is safe
-			"internal/agent/mirror/disk",      // quarantines cache files
-			"tiers/strong/internal/storage",   // moves directories and databases in its own order
-			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
-			"coord/internal/fleet/alive.go",   // the same for an instance
+			"internal/lease/leasefile",      // must not wait for an fsync; losing the file is safe
+			"internal/agent/mirror/disk",    // quarantines cache files
+			"tiers/strong/internal/storage", // moves directories and databases in its own order
+			"coord/internal/fleet/alive.go", // a liveness hint that must not wait for an fsync
 			// Runs inside atomicfile's CommitFunc.
 			"cmd/strata/internal/clustercmd/backupfile.go",
 		},

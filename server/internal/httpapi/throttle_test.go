@@ -137,7 +137,7 @@ func TestThrottleAccountsForEachRequestOnce(t *testing.T) {
 					}
 					w := httptest.NewRecorder()
 					l.Throttle(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).
-						ServeHTTP(w, httptest.NewRequest("GET", value, nil))
+						ServeHTTP(w, httptest.NewRequest(http.MethodGet, value, nil))
 					if got := recorded.count.Swap(requests) - requests; w.Code != status || got != 1 {
 						t.Errorf("another request %s = %d with %d records, want %d with one",
 							when, w.Code, got, status)
