@@ -5,9 +5,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -127,6 +129,17 @@ func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
 	for _, prefix := range []string{"red", "/services/red/"} {
 		expectCommand(t, "services -o json --below "+prefix, 0, `{"services":["red","red/api"],"hidden":1}`)
 	}
+
+	// The member scans for groups in the background, and reuses a result for a second.
+	polltest.Until(t, "the member has found the groups", 50*time.Millisecond, time.Minute, func() bool {
+		resp, err := http.Get("http://" + m.addrs["admin"] + "/v1/shards?below=/jobs/red")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		return strings.Contains(string(body), "/jobs/red/db")
+	})
 
 	addrs, stop := startAgent(t, "--members", m.addrs["members"])
 	defer stop()
