@@ -139,16 +139,16 @@ func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
 		adminTLS    = "--admin-tls-cert=c.pem --admin-tls-key=k.pem"
 		optionalTLS = "--join=127.0.0.1:1 --key-file=k --member-tls-cert=c.pem --member-tls-optional"
 	)
-	withoutCRL := "--tls-ca=" + tempFile(t, "-----BEGIN CERTIFICATE-----\n")
-	withCRL := "--tls-ca=" + tempFile(t, "-----BEGIN X509 CRL-----\n")
-	for _, c := range []struct{ lines, flags, refused string }{
+	withoutCRL := tempFile(t, "-----BEGIN CERTIFICATE-----\n")
+	withCRL := tempFile(t, "-----BEGIN X509 CRL-----\n")
+	for _, c := range []struct{ lines, flags, ca, refused string }{
 		{lines: port, refused: "ssl.clientAuth"},
 		{lines: "sslQuorum=true", flags: "--join=127.0.0.1:1", refused: "sslQuorum"},
 		{lines: "sslQuorum=true", flags: optionalTLS, refused: "sslQuorum"},
 		{lines: "admin.forceHttps=true", refused: "admin.forceHttps"},
 		{lines: adminMutual, flags: adminTLS + " --trust-loopback", refused: "admin.needClientAuth"},
 		{lines: sasl + "digest", flags: "--sasl-users=u", refused: "enforce.auth.schemes"},
-		{lines: tls + "ssl.crl=true", flags: withoutCRL, refused: "ssl.crl"},
+		{lines: tls + "ssl.crl=true", ca: withoutCRL, refused: "ssl.crl"},
 		{lines: tls + "ssl.protocol=TLSv1.3", refused: "ssl.protocol"},
 		{lines: tls + gcm, refused: "ssl.ciphersuites"},
 		{lines: tls + gcm + ",TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA384", refused: "ssl.ciphersuites"},
@@ -174,7 +174,7 @@ func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
 		{lines: adminMutual, flags: adminTLS},
 		{lines: sasl + "sasl", flags: "--sasl-users=u"},
 		{lines: sasl + "digest", flags: "--enforce-auth-schemes=digest"},
-		{lines: tls + "ssl.crl=true\nssl.ocsp=true", flags: withCRL},
+		{lines: tls + "ssl.crl=true\nssl.ocsp=true", ca: withCRL},
 		{lines: tls + "ssl.clientHostnameVerification=true\nssl.hostnameVerification=false"},
 		{lines: tls + "ssl.protocol=TLSv1.2"},
 		{lines: tls + "ssl.protocol=TLSv1.3\nssl.enabledProtocols=TLSv1.2,TLSv1.3"},
@@ -189,6 +189,9 @@ func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
 		{lines: port + "ssl.clientAuth=none\nssl.crl=true"},
 	} {
 		file, flags := "clientPort=2181\n"+c.lines, strings.Fields(c.flags)
+		if c.ca != "" {
+			flags = append(flags, "--tls-ca="+c.ca) // the path may contain spaces
+		}
 		_, _, err := parse(t, file, append(flags, "--accept=other")...)
 		if c.refused == "" {
 			if err != nil {
