@@ -15,7 +15,7 @@ import (
 )
 
 // respell rewrites the spellings that operators' files contain, but that the YAML library rejects
-// or reads differently. It removes comments, and keeps everything else on its line.
+// or reads differently. It empties comments, and keeps everything on its line.
 //
 //	Input                      Output
 //	{role:read}                {role: read}
@@ -126,9 +126,19 @@ func (r *respeller) line() {
 		}
 		r.out.WriteString(indent)
 		r.entry(len(indent))
+		r.out.WriteString(" ")
 	}
-	r.take(spaceComment)
+	r.out.WriteString(r.comment())
 	r.out.WriteString(r.take(restOfLine))
+}
+
+// comment consumes white space and any comment after it. It returns an empty comment in place of
+// one, because a comment ends a plain value, whereas a blank line would add a line break to it.
+func (r *respeller) comment() string {
+	if strings.Contains(r.take(spaceComment), "#") {
+		return "#"
+	}
+	return ""
 }
 
 // entry rewrites the dashes, key and value of a line, which start at column.
@@ -251,8 +261,7 @@ func (r *respeller) flow() string {
 			atKey = closer == "}" && (atKey || r.at(","))
 			out.WriteString(r.takeBytes(1))
 		case r.at(" \t#"):
-			r.take(spaceComment)
-			out.WriteString(" ")
+			out.WriteString(" " + r.comment())
 		case r.at(":") && (atKey || keyColon().MatchString(r.rest)):
 			out.WriteString(r.takeBytes(1) + " ")
 			atKey = false
