@@ -70,6 +70,7 @@ var (
 	documentEnd   = lazyre.New(`^\.\.\.(?m:[ \t]+|$)`)
 	keyColon      = lazyre.New(`^[ \t]*:(?m:[ \t]+|$)`)
 	valueEnd      = lazyre.New(`^[ \t]*\n`)
+	lineGap       = lazyre.New(`^[ \t]*\n[ \t\n]*`)
 	notPlainLine  = lazyre.New(`:(\s|$)|(^|\s)#`)
 	spaceComment  = lazyre.New(`^[ \t]*(#.*)?`)
 	quotedScalar  = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
@@ -272,12 +273,32 @@ func (r *respeller) flow() string {
 		case atKey:
 			out.WriteString(r.plain(flowKeyEnd, flowUnsafe))
 		case closer == "}":
-			out.WriteString(r.plain(flowValueEnd, flowUnsafe))
+			out.WriteString(r.flowPlain(flowValueEnd))
 		default:
-			out.WriteString(r.plain(flowItemEnd, flowUnsafe))
+			out.WriteString(r.flowPlain(flowItemEnd))
 		}
 	}
 	return out.String()
+}
+
+// flowPlain consumes a plain value in brackets, and folds the lines that continue it. A line that
+// starts with "&&", for example, must not be respelled as a token of its own. A key or a collection
+// does not continue the value, so that a missing comma remains an error.
+func (r *respeller) flowPlain(end func() *regexp.Regexp) string {
+	parts := []string{r.takePlain(end)}
+	var lineEnds int
+	for {
+		gap := lineGap().FindString(r.rest)
+		next := r.rest[len(gap):]
+		next = next[:end().FindStringIndex(next)[0]]
+		isEntry := notPlainLine().MatchString(next) || strings.IndexAny(next, "[{") == 0
+		if gap == "" || next == "" || isEntry {
+			return quoteIf(flowUnsafe, strings.Join(parts, "")) + strings.Repeat("\n", lineEnds)
+		}
+		n := strings.Count(r.takeBytes(len(gap)), "\n")
+		parts = append(parts, cmp.Or(strings.Repeat("\n", n-1), " "), r.takePlain(end))
+		lineEnds += n
+	}
 }
 
 // properties consumes any tags, anchors and aliases, and returns their new spelling.
