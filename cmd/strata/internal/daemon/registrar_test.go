@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -282,6 +283,9 @@ func TestObsoleteEntryLeavesIfItsSuccessorIsReplacedWhileStarting(t *testing.T) 
 }
 
 func TestFailingCheckIsReportedAfterItsFailures(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("check-command requires sh")
+	}
 	withFixture(t, func(t *testing.T, f *fixture) {
 		h := f.startHost(`{name: web, address: "a:1", check-command: unused, check-every: 1s,
   check-mark: true, check-failures: 3}`)
