@@ -255,7 +255,8 @@ func TestListenerOfAgentLogsInAndServesCacheOffline(t *testing.T) {
 func TestListenerOfAgentSavesOwnershipInItsDirectory(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c, dir := seeded.NewCluster(t, 1), t.TempDir()
+		dir := t.TempDir() // removed after the agent has closed its files
+		c := seeded.NewCluster(t, 1)
 		i := c.AddAgent(func(cfg *agent.Config) { cfg.Dir = dir })
 		listenAt(t, c, i, c.Agent(i), nil).connect("with a member", zkclient.Session{})
 		<-time.After(3 * time.Second)
@@ -304,7 +305,8 @@ func (foreignNode) Tier() tiers.Tier { return applicationTier{} }
 func TestListenersOfOneAgentKeepEachOthersOwnership(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c, dir := seeded.NewCluster(t, 1), t.TempDir()
+		dir := t.TempDir() // removed after the agent has closed its files
+		c := seeded.NewCluster(t, 1)
 		putAtMember(t, c, "/config/a")
 		i := c.AddAgent(func(cfg *agent.Config) { cfg.Dir, cfg.Mirror = dir, []string{"/config"} })
 		addrs := []string{c.Host(i) + ":2181", c.Host(i) + ":2182"}

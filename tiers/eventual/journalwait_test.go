@@ -374,8 +374,9 @@ func TestWritesStayDurableDuringLongCompaction(t *testing.T) {
 		m.perMiB = 55 * time.Millisecond // 16 MiB take less than maxDelay, and all 20 MiB more
 		m.mu.Unlock()
 		before, err := os.Stat(filepath.Join(m.dir, journalFile))
-		if err != nil {
-			t.Fatal(err)
+		// Windows reads a file's identity at its first comparison.
+		if err != nil || !os.SameFile(before, before) {
+			t.Fatalf("cannot identify the journal (error: %v)", err)
 		}
 
 		for i := range minRewrite/maxData - 1 {

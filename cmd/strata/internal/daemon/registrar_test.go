@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -22,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -283,9 +283,7 @@ func TestObsoleteEntryLeavesIfItsSuccessorIsReplacedWhileStarting(t *testing.T) 
 }
 
 func TestFailingCheckIsReportedAfterItsFailures(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("check-command requires sh")
-	}
+	platform.SkipOnWindows(t, platform.NoShell)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		h := f.startHost(`{name: web, address: "a:1", check-command: unused, check-every: 1s,
   check-mark: true, check-failures: 3}`)
