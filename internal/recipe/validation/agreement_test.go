@@ -74,7 +74,8 @@ func (seen verdicts) requireBoth(t *testing.T) {
 }
 
 // sources generates JSON values (Ⓥ), schemas (Ⓢ) and CEL conditions (Ⓑ). Bounds have a type and
-// keys have one case, so the guards against ambiguity reject nothing.
+// keys have one case, so the guards against ambiguity reject nothing. Arithmetic mixes no types of
+// numbers and divides only integers, because the operators otherwise differ from CEL's on purpose.
 var sources = grammar{
 	'ⓝ': {"0", "1", "2", "-1", "1.0", "10", "1e1", "0.1", "2.5", "-0.0", "18446744073709551615"},
 	'ⓣ': {`"a"`, `"b"`, `""`, `"ab"`, `"a,b"`, `"é"`, `"("`},
@@ -106,14 +107,15 @@ var sources = grammar{
 		"Ⓣ.matches(Ⓣ)", "matches(Ⓐ, '^a')", "Ⓣ.contains(Ⓣ)", "Ⓐ.startsWith(Ⓣ)", "type(Ⓐ) == map",
 		"value.v.?a == value.w.?a", "optional.ofNonZeroValue(Ⓐ).hasValue()"},
 	'Ⓐ': {"value.v", "value.w", "dyn(Ⓛ)", "dyn(Ⓣ)", "dyn(Ⓝ)", "dyn({'a': Ⓐ})", "dyn(Ⓛ[0])",
-		"dyn({Ⓣ: Ⓐ}).a", "(Ⓑ ? Ⓐ : Ⓐ)", "value[?Ⓣ].orValue(Ⓐ)", "dyn(Ⓐ + Ⓐ)", "value.l[Ⓝ]"},
+		"dyn({Ⓣ: Ⓐ}).a", "(Ⓑ ? Ⓐ : Ⓐ)", "value[?Ⓣ].orValue(Ⓐ)", "dyn(Ⓐ + dyn(Ⓣ))", "value.l[Ⓝ]",
+		"dyn(Ⓐ + dyn(Ⓛ))", "dyn(value.v + value.v)"},
 	'Ⓛ': {"value.l", "value.m", "[Ⓐ, Ⓐ]", "[1, 'a']", "[?value.v.?a]", "(Ⓛ + Ⓛ)", "Ⓛ.distinct()",
 		"Ⓛ.map(x, dyn([x]))", "Ⓛ.filter(x, x != Ⓐ)", "dyn(Ⓛ).sort()", "Ⓛ.sortBy(x, string(x))",
 		"Ⓛ.reverse()", "Ⓛ.flatten()", "Ⓛ.slice(0, 1)", "dyn(Ⓣ.split(Ⓣ))", "dyn(lists.range(3))"},
 	'Ⓣ': {"value.t", "ⓣ", "(Ⓣ + Ⓣ)", "Ⓣ.replace(Ⓣ, Ⓣ)", "Ⓣ.replace(Ⓣ, Ⓣ, 1)", "Ⓛ.join(Ⓣ)",
 		"'%s'.format([Ⓐ])", "string(Ⓐ)", "Ⓣ.trim()", "Ⓣ.substring(1)", "string(bytes(Ⓣ))"},
-	'Ⓝ': {"value.n", "1", "size(Ⓐ)", "size(Ⓛ)", "int(Ⓐ)", "int('2')", "(Ⓝ / Ⓝ)", "Ⓣ.indexOf(Ⓣ)",
-		"math.greatest(Ⓛ)", "timestamp(Ⓝ).getHours('+01:00')"},
+	'Ⓝ': {"value.n", "1", "size(Ⓐ)", "size(Ⓛ)", "int(Ⓐ)", "int('2')", "(int(Ⓝ) / int(Ⓝ))", "Ⓣ.indexOf(Ⓣ)",
+		"math.greatest(dyn(Ⓛ))", "timestamp(Ⓝ).getHours('+01:00')"},
 }
 
 // randomValues returns documents of the given form. Every other one is parsed as YAML.
