@@ -114,7 +114,7 @@ func (f flaw) change(t *Tier) {
 	case flawSendCorruptSnapshot:
 		t.checkSnapshot = nil
 	case flawSendCorruptEntry:
-		t.checkEntry = nil
+		t.checkEntry = func([]byte) error { return nil }
 	case flawRepeat:
 		t.tree.Plant(tree.FlawRepeat)
 		t.sequenceOf = func(n, last uint64, _ bool) sequence {
