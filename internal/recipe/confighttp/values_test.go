@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
@@ -95,6 +96,7 @@ func TestListingPollEndsOnlyOnReadableChange(t *testing.T) {
 				f.change("put")
 				f.write("+/a=1 +/empty !/secret +/secret/open")
 				before, _ := parseListing(t, f.send(http.MethodGet, "values?index=0", ""))
+				defer synctest.Wait() // the poll can end before the write returns
 				time.AfterFunc(time.Second, func() { f.write(steps) })
 
 				began := time.Now()
@@ -120,6 +122,7 @@ func TestListingPollWaitsForMissingPrefix(t *testing.T) {
 		if w := f.send(http.MethodGet, "values?index=7", ""); w.Code != http.StatusNotFound || time.Since(began) > 0 {
 			t.Errorf("poll with an old index = %d after %v, want 404 immediately", w.Code, time.Since(began))
 		}
+		defer synctest.Wait() // the poll can end before the write returns
 		time.AfterFunc(time.Second, func() { f.change("put") })
 		if w := f.send(http.MethodGet, "values?index=0", ""); w.Code != http.StatusOK || time.Since(began) != time.Second {
 			t.Errorf("poll with index 0 = %d after %v, want 200 after 1s", w.Code, time.Since(began))

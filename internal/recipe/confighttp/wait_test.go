@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/longpoll"
@@ -40,6 +41,7 @@ func TestLongPollEndsOnChangeOrTimeout(t *testing.T) {
 				var read confighttp.Value
 				json.Unmarshal(f.send(http.MethodGet, "value?", "").Body.Bytes(), &read)
 				f.change(c.between)
+				defer synctest.Wait() // the poll can end before the write returns
 				defer time.AfterFunc(time.Second, func() { f.change(c.during) }).Stop()
 
 				began := time.Now()
