@@ -80,6 +80,7 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"comment below a value", "k: v\n  # Z\x1b\nz: 1", "k=<v> z=<1>"},
 	{"value below its key in brackets", "k: {a:\n  h:1}", "k=[a=<h:1>]"},
 	{"continued value in brackets", "k: {e: a\n  && b?c\n\n  'd', z: [1\n  *2]\n}", "k=[e=<a && b?c\n'd'> z=[<1 *2>]]"},
+	{"bracket on the next line", "k: [/a?b\n]", "k=[</a?b>]"},
 	{"continued quote", "k: \"a\n  # b\"", "k=<a # b>"},
 	{"value below its key", "k:\nv\nl:\n[a]\nm: # c\n  w\n", "k=<v> l=[<a>] m=<w>"},
 	{"comments in any encoding", "# Z\xfcrich \x1b\u0085x\nk: v # \u2028z: 1", "k=<v>"},
