@@ -207,8 +207,11 @@ func (h *Handler) versionParam(
 func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	path := httpinput.Param(r, "path")
 	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return nil, httpjson.Errorf(http.StatusRequestEntityTooLarge,
+			`an uploaded value is limited to %d MiB: write a larger one with "strata set"`, maxValueSize>>20)
+	} else if err != nil {
+		return nil, httpjson.BadRequest("read the request body: %w", err)
 	}
 	cond, err := parseCondition(r)
 	if err != nil {

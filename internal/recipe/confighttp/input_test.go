@@ -1,11 +1,17 @@
 package confighttp_test
 
 import (
+	"bytes"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
 func TestEveryEndpointRefusesUnknownParameters(t *testing.T) {
@@ -21,6 +27,29 @@ func TestEveryEndpointRefusesUnknownParameters(t *testing.T) {
 			if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `"dry_run"`) {
 				t.Errorf("%s %s?dry_run=true = %d %s, want 400 about the parameter", method, path, w.Code, w.Body)
 			}
+		}
+	}
+}
+
+func TestFailedUploadReportsItsCause(t *testing.T) {
+	f := newFixture(t)
+	for _, c := range []struct {
+		body   io.Reader
+		status int
+		text   string
+	}{
+		{bytes.NewReader(make([]byte, 64<<20+1)), http.StatusRequestEntityTooLarge, "limited to 64 MiB"},
+		{iotest.ErrReader(io.ErrUnexpectedEOF), http.StatusBadRequest, "read the request body: unexpected EOF"},
+		{
+			iotest.ErrReader(httpjson.Errorf(http.StatusServiceUnavailable, "busy")),
+			http.StatusServiceUnavailable, "read the request body: busy",
+		},
+	} {
+		w := httptest.NewRecorder()
+		f.handler.ServeHTTP(w,
+			httptest.NewRequestWithContext(t.Context(), http.MethodPut, "/v1/config/value?path="+valuePath, c.body))
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.text) {
+			t.Errorf("PUT = %d %s, want %d with %q", w.Code, w.Body, c.status, c.text)
 		}
 	}
 }
