@@ -23,6 +23,7 @@ import (
 //	password: ,abc             password: ",abc"
 //	"a\/b"                     "a/b"
 //	tabs between tokens        spaces, or nothing in an indentation
+//	| before an initial tab    |2; see [respeller.blockHeader]
 //	a value below its key      the value, indented
 //	a value continued by -x    the value, in quotes; see [respeller.foldOptions]
 //	&my.name, *my.name         &1, *1
@@ -73,6 +74,7 @@ var (
 	lineGap       = lazyre.New(`^[ \t]*\n[ \t\n]*`)
 	notPlainLine  = lazyre.New(`:(\s|$)|(^|\s)#`)
 	spaceComment  = lazyre.New(`^[ \t]*(#.*)?`)
+	tabbedBlock   = lazyre.New(`^.*\n(?: *\n)*( +)\t[ \t]*\S`)
 	quotedScalar  = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
 	jsonEscape    = lazyre.New(`(?i)\\ud[89ab]\w\w\\ud[c-f]\w\w|\\.`)
 	coreTag       = lazyre.New(`^!![a-z]+$`)
@@ -176,7 +178,7 @@ func (r *respeller) blockNode() (string, valueForm) {
 	case r.at(`"'`):
 		return text + r.quoted(), completeValue
 	case r.at("|>"):
-		return text + r.plain(blockEnd, blockUnsafe), blockValue
+		return text + r.blockHeader(), blockValue
 	case r.at("%") && r.parent >= 0: // otherwise a directive
 		return text + r.plain(blockEnd, flowUnsafe), plainValue
 	}
@@ -185,6 +187,18 @@ func (r *respeller) blockNode() (string, valueForm) {
 		return text + folded, completeValue
 	}
 	return text + quoteIf(blockUnsafe, first), plainValue
+}
+
+// blockHeader consumes the header of a block scalar. If the block's text starts with a tab, it adds
+// an indentation indicator, because the library cannot detect the indentation of such a block.
+func (r *respeller) blockHeader() string {
+	header := r.plain(blockEnd, blockUnsafe)
+	if m := tabbedBlock().FindStringSubmatch(r.rest); m != nil && strings.Trim(header, "|>+-") == "" {
+		if width := len(m[1]) - r.parent; width >= 1 && width <= 9 {
+			header += strconv.Itoa(width)
+		}
+	}
+	return header
 }
 
 // foldOptions consumes the lines that continue a plain value, if one of them starts with "-", as
