@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -58,6 +59,18 @@ func httpBody(url string) string {
 	return fmt.Sprintf("%d %s", r.StatusCode, b)
 }
 
+// raftTerm returns the current term of a member.
+func raftTerm(t *testing.T, m *member) uint64 {
+	t.Helper()
+	metrics := httpBody(m.addrs["admin"] + "/metrics")
+	_, value, _ := strings.Cut(metrics, "\nstrata_raft_term ")
+	var term uint64
+	if _, err := fmt.Sscan(value, &term); err != nil {
+		t.Fatalf("read the term from /metrics: %v in %.200s", err, metrics)
+	}
+	return term
+}
+
 // TestDivergedMemberIsReportedAndRepaired follows the repair in docs/troubleshooting.md. It creates
 // the divergence by running two copies of a cluster, whose logs then have different entries with
 // the same index and term, and by combining the voter of one copy with the non-voter of the other.
@@ -71,7 +84,7 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr,
 			"--join", oneAddr, "--zk-listen", "127.0.0.1:0")
 	}
-	runCopy := func(fork, through string, commands ...string) {
+	runCopy := func(fork, through string, commands ...string) (term uint64) {
 		one := startOne(fork)
 		two := startMember(t, "two", filepath.Join(root, fork, "two"), twoFlags...)
 		for _, line := range commands {
@@ -82,19 +95,27 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		two.stop()
 		expectOutput(t, "verify --admin "+one.addrs["admin"], 1,
 			"not compared: the member is unreachable", "incomplete")
-		one.stop()
+		defer one.stop()
+		return raftTerm(t, one)
 	}
-	runCopy("a", twoAddr, "set /value old")
-	if err := os.CopyFS(filepath.Join(root, "b"), os.DirFS(filepath.Join(root, "a"))); err != nil {
-		t.Fatal(err)
-	}
-	// Writing through the other member makes the metadata differ too, even if the zxids are equal.
-	runCopy("b", oneAddr, "set /value minority", "set /lost\u202e saved")
+	runCopy("original", twoAddr, "set /value old")
 	majority := []string{"set /value majority"}
 	for i := range 10 { // makes this log the longer one
 		majority = append(majority, fmt.Sprintf("set /other %d", i))
 	}
-	runCopy("a", twoAddr, majority...)
+	// On a busy machine, one copy can need a second election. Raft would then detect the conflict
+	// by the terms, and the member would halt before any comparison of checksums.
+	polltest.Until(t, "two copies with one term", time.Millisecond, 2*time.Minute, func() bool {
+		for _, fork := range []string{"a", "b"} {
+			dir, original := filepath.Join(root, fork), os.DirFS(filepath.Join(root, "original"))
+			if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, original)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		// Writing through the other member makes the metadata differ, even if the zxids are equal.
+		minorityTerm := runCopy("b", oneAddr, "set /value minority", "set /lost\u202e saved")
+		return runCopy("a", twoAddr, majority...) == minorityTerm
+	})
 
 	// The quarantined member may never print its ready line, so startMember cannot run it.
 	one, twoDir := startOne("a"), filepath.Join(root, "b", "two")
