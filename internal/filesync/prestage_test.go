@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/internal/filesync"
 	"github.com/strata-coord/strata/internal/testkit/platform"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 const (
@@ -60,6 +61,16 @@ func (h *hosts) expectLoaded(file, want string) {
 			h.Errorf("%s = %q, want %q", filepath.Base(name), got, want)
 		}
 	}
+}
+
+// awaitEnd waits until a rollout has ended. That takes one step of the controller longer if the
+// rollout began just after a step.
+func (h *hosts) awaitEnd(name string) {
+	h.Helper()
+	polltest.Until(h, "the end of rollout "+name, 10*time.Millisecond, time.Minute, func() bool {
+		r, err := rollout.Get(h.Context(), h, name)
+		return err == nil && r.State.Ended()
+	})
 }
 
 func (h *hosts) expectReportedBack(name string) {
@@ -147,9 +158,7 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 				var sidecars map[string][]byte
 				if c.promoted {
 					sidecars = readHidden(h, file)
-					for r := (rollout.Record{}); !r.State.Ended(); r, _ = rollout.Get(h.Context(), h, "r") {
-						<-time.After(10 * time.Millisecond)
-					}
+					h.awaitEnd("r")
 					h.put(canaryPath, "invalid")
 				}
 				if c.restart {
@@ -200,7 +209,7 @@ func TestRollbackRestoresOnlyFilesOfItsRelease(t *testing.T) {
 		h.stageValue("back", "/config/back", "2")
 		h.stageValue("staged", "/config/staged", "2")
 		h.put("/config/set", "2")
-		<-time.After(12 * time.Second)
+		h.awaitEnd("promoted")
 		h.expectState("promoted", rollout.Released)
 
 		h.put("/config/back", "") // rolls the release back, and makes every pass fail
