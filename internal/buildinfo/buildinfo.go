@@ -10,7 +10,7 @@ import (
 const (
 	modulePath = "github.com/strata-coord/strata"
 	// development is the version of untagged builds. Raise it after each release.
-	development = "v0.12.0-dev"
+	development = "v0.13.0-dev"
 	// commitLength is the length of the abbreviated hash in a Go pseudo-version.
 	commitLength = 12
 )
