@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // openAgent starts an agent on host. It also serves as a relay on port 7400.
@@ -163,7 +165,15 @@ func testAdoption(t *testing.T, relayed bool) {
 	rebuilt.startAll()
 	defer rebuilt.close()
 	putValue(t, rebuilt.members[0].current(), "/config/limit", "1")
-	expect("limit=1 watched=1 dropped=7 instances=0 locked=false")
+	expect("limit=1 watched=1 dropped=2 instances=0 locked=false")
+	if err := dropped.Err(); !errors.Is(err, tiers.ErrNoNode) {
+		t.Errorf("Err of the value that the new cluster lacks = %v, want ErrNoNode", err)
+	}
+	putValue(t, rebuilt.members[0].current(), "/config/dropped", "3")
+	expect("limit=1 watched=1 dropped=3 instances=0 locked=false")
+	if err := dropped.Err(); err != nil {
+		t.Errorf("Err of the recreated value = %v, want nil", err)
+	}
 	_, err = lock.New(a, "/locks/one").Acquire(ctx)
 	failOnError(t, err)
 }

@@ -25,7 +25,7 @@
 //
 // A Value recognizes the rollback of a release by the znode's version history. If that is absent or
 // denied, the Value keeps the last valid value. A staged value that was rolled back does not count
-// as the last valid value.
+// as the last valid value. An agent's switch to a cluster that lacks the znode is a deletion.
 //
 // [WithDefault] sets the default, and [WithMaxAge] can substitute a fallback for a stale value.
 // [Value.Changed] signals each new value and each change of Err.

@@ -194,12 +194,11 @@ func (v *Value[T]) read(ctx context.Context) error {
 func (v *Value[T]) applyAbsence(err error, tree treeID, asOf time.Time) {
 	k := &v.known
 	k.confirm(asOf)
-	switch {
-	case v.hasDefault && k.tree.generation != tree.generation:
-		v.resetToDefault() // the znode has never existed in the rebuilt cluster
-		k.tree, k.rolledBack = tree, 0
-	case k.at != 0: // a znode that has never existed does not count as deleted
+	if k.at != 0 { // a znode that has never existed does not count as deleted
 		k.deleted = err
+	}
+	if k.deleted != nil && k.tree.generation != tree.generation {
+		k.kept = true // another cluster's history does not explain the deletion
 	}
 	// Only the replicated tree has releases, and a staged deletion is not in the history yet.
 	k.due = k.deleted != nil && !k.kept && tree.tier == "" && k.stage.value == nil
