@@ -125,8 +125,8 @@ type Txn struct {
 	//
 	// If Waits is false, a rate-limited transaction is queued on the member, along with later
 	// transactions of its session, and is rejected only if the queue is full. Rate limits never
-	// delay a session's transaction that creates no znode, because other clients may be waiting for
-	// the znodes that it deletes or renews.
+	// delay a session's transaction that creates no znode, unless SessionGuard is set, because
+	// other clients may be waiting for the znodes that it deletes or renews.
 	//
 	// An overloaded cluster queues transactions regardless of Waits. It rejects one without a
 	// session after one second if Waits is set, and otherwise after [MaxThrottleDelay]. A
@@ -137,6 +137,10 @@ type Txn struct {
 	// earlier transactions from the rate limit queue. [Do] sets it after retrying for
 	// [MaxThrottleDelay], and so do servers that enforce rate limits on their own clients.
 	Waited bool
+	// SessionGuard declares that the transaction has a Session only so that it fails once the session
+	// has ended. It releases and renews no lock, so rate limits may delay it. On an eventual route, an
+	// agent sends it without its session while the member lacks the quorum to attach that session.
+	SessionGuard bool
 	// Splittable declares that the transaction only saves requests: if it fails with
 	// ErrBadArguments, the caller sends its operations separately. A member returns that error if a
 	// rate limit applies to any of them, so that the limit counts each operation.
@@ -158,21 +162,32 @@ type Txn struct {
 	Pipeline *Pipeline
 }
 
-// SingleOp returns the transaction's only operation, not counting the zxid checks on the same znode
-// that precede it. It returns nil if there is none or more than one. Rate limits and traffic reports
-// treat such a transaction as that operation, rather than as a multi.
+// SingleOp returns the transaction's only operation, not counting the conditions that precede it.
+// It returns nil if there is none or more than one. Rate limits and traffic reports treat such a
+// transaction as that operation, rather than as a multi.
+//
+// A condition is a zxid check on the same znode, or any check of a version or zxid on an ancestor of
+// a deleted znode, as in a recursive delete.
 func (t *Txn) SingleOp() *Op {
 	if len(t.Ops) == 0 {
 		return nil
 	}
 	last := &t.Ops[len(t.Ops)-1]
 	for i := range len(t.Ops) - 1 {
-		if op := &t.Ops[i]; op.Kind != OpCheckMzxid && op.Kind != OpCheckCzxid ||
-			op.Path != last.Path {
+		if !t.Ops[i].isConditionOf(last) {
 			return nil
 		}
 	}
 	return last
+}
+
+func (op *Op) isConditionOf(write *Op) bool {
+	checksZxid := op.Kind == OpCheckMzxid || op.Kind == OpCheckCzxid
+	if op.Path == write.Path {
+		return checksZxid
+	}
+	checksVersion := op.Kind == OpCheck && op.Version != AnyVersion
+	return (checksZxid || checksVersion) && write.Kind == OpDelete && AtOrBelow(write.Path, op.Path)
 }
 
 // Result is the result of one operation in a transaction.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -112,6 +113,26 @@ func TestRemoveDryRunListsZnodesAndKeepsThem(t *testing.T) {
 	expectCommand(t, "rm /app --dry-run", 1, "use -r")
 	expectCommand(t, "rm -r /missing --dry-run", 3, "")
 	expectCommand(t, "get /app/a/x", 0, "1")
+}
+
+func TestRecursiveRemoveHonorsConditions(t *testing.T) {
+	startTarget(t)
+	expectCommand(t, "set /app/a/x 1", 0, "")
+	for _, condition := range []string{"--if-version 1", "--if-created-zxid 0", "--if-created-zxid 0x7fff"} {
+		expectCommand(t, "rm -r /app "+condition, 1, "version")
+	}
+	expectCommand(t, "rm -r /app --if-version 0 --dry-run", 1, "dry-run")
+	expectCommand(t, "get /app/a/x", 0, "1")
+
+	var stat struct {
+		CreatedZxid string `json:"created_zxid"`
+	}
+	out := expectCommand(t, "stat /app -o json", 0, "")
+	if err := json.Unmarshal([]byte(out), &stat); err != nil {
+		t.Fatal(err)
+	}
+	expectCommand(t, "rm -r /app --if-version 0 --if-created-zxid "+stat.CreatedZxid, 0, "")
+	expectCommand(t, "get /app", 3, "")
 }
 
 func TestRecursiveRemoveExplainsRouteInSubtree(t *testing.T) {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func TestDeleteWithMissingOKToleratesOnlyMissingZnode(t *testing.T) {
@@ -145,4 +147,67 @@ func TestRecursiveDeleteUsesTransactions(t *testing.T) {
 		}
 		wantValues(t, tr, "/t", map[string]string{"/t": ""})
 	})
+}
+
+// Another client replaces the subtree just before the nth write of a conditional delete. The shape
+// makes the delete send batches, single deletions, and attempts on znodes with children.
+func TestRecursiveDeleteSparesSubtreeAfterConditionFails(t *testing.T) {
+	conditions := map[string]func(tiers.Stat) data.Condition{
+		"version": func(s tiers.Stat) data.Condition { return data.IfVersion(s.Version) },
+		"mzxid":   func(s tiers.Stat) data.Condition { return data.IfMzxid(s.Mzxid) },
+		"czxid":   func(s tiers.Stat) data.Condition { return data.IfCzxid(s.Czxid) },
+	}
+	subtree := map[string]string{
+		"/t": "", "/t/a": "", "/t/b": "", "/t/d": "", "/t/d/x": "", "/t/e": "", "/t/e/f": "", "/t/e/f/y": "",
+	}
+	onStrong(t, func(t *testing.T, tr *tree) {
+		fill := func() {
+			for _, path := range slices.Sorted(maps.Keys(subtree)) {
+				tr.put(path, "")
+			}
+		}
+		for name, condition := range conditions {
+			for n, replaced := 1, true; replaced; n++ {
+				tr.remove("/t", data.Recursive(), data.MissingOK())
+				fill()
+				stat, err := data.Stat(t.Context(), tr, "/t")
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				writes := 0
+				racing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+					if writes++; writes == n {
+						tr.remove("/t", data.Recursive())
+						fill()
+						tr.put("/t", "") // the version differs too
+					}
+					return tr.Submit(ctx, txn)
+				}}
+				err = data.Delete(t.Context(), memNode{racing}, "/t", data.Recursive(), condition(stat))
+
+				if replaced = writes >= n; !replaced {
+					if err != nil {
+						t.Errorf("%s: Delete without a conflict = %v, want success", name, err)
+					}
+					continue
+				}
+				wantOpError(t, err, tiers.ErrBadVersion, "/t")
+				wantValues(t, tr, "/t", subtree)
+			}
+		}
+	})
+}
+
+func TestConditionalRecursiveDeleteNeedsTransactions(t *testing.T) {
+	t.Parallel()
+	m := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "custom", Conditional: true}})
+	defer m.Close()
+	tr := &tree{memory: m, exposed: m, t: t}
+	tr.put("/t/a", "")
+	err := data.Delete(t.Context(), tr, "/t", data.Recursive(), data.IfVersion(0))
+	wantOpError(t, err, tiers.ErrContract, "/t")
+	if _, err := data.Stat(t.Context(), tr, "/t/a"); err != nil {
+		t.Errorf("Stat of the child = %v, want it to exist", err)
+	}
 }

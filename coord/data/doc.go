@@ -25,6 +25,7 @@
 //	strata.ErrNotEmpty        Delete without Recursive: the znode has children
 //	strata.ErrNoAuth          the znode's ACL denies the operation
 //	strata.ErrContract        the path's tier does not support the operation
+//	strata.ErrSessionExpired  the Tree is a session, and that session has ended
 //	strata.ErrUnavailable     there has been no quorum for several seconds; nothing was written
 //	strata.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
 package data

@@ -70,9 +70,9 @@ func Update(
 
 		var stat tiers.Stat
 		if exists {
-			stat, err = replace(ctx, t.Tier(), path, value, &old)
+			stat, err = replace(ctx, writerOf(t), path, value, &old)
 		} else {
-			stat, err = putAnySize(ctx, t.Tier(), path, value, optionsOf(path, IfMissing()))
+			stat, err = putAnySize(ctx, writerOf(t), path, value, optionsOf(path, IfMissing()))
 		}
 		if err == nil {
 			return stat, nil

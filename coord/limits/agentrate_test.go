@@ -3,12 +3,14 @@ package limits_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
@@ -167,4 +169,50 @@ func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
 				took, err)
 		}
 	})
+}
+
+// A session or a condition must not exempt an application's writes from the limits on them.
+func TestRateLimitAppliesToGuardedWrites(t *testing.T) {
+	const writes, rate = 40, 10
+	for name, c := range map[string]struct {
+		op    string
+		write func(ctx context.Context, a *agent.Agent) error
+	}{
+		"puts through a session": {"setData", func(ctx context.Context, a *agent.Agent) error {
+			s, err := a.Session(ctx)
+			for i := 0; i < writes && err == nil; i++ {
+				_, err = data.Put(ctx, s, "/a", nil)
+			}
+			return err
+		}},
+		"conditional recursive delete": {"delete", func(ctx context.Context, a *agent.Agent) error {
+			stat, err := data.Stat(ctx, a, "/a")
+			if err != nil {
+				return err
+			}
+			return a.Delete(ctx, "/a", data.Recursive(), data.IfVersion(0), data.IfCzxid(stat.Czxid))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				cluster := newGatedCluster(t, 1)
+				for i := range writes {
+					if _, err := cluster.quiet.Put(t.Context(), fmt.Sprint("/a/", i), nil); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := cluster.gate.Set([]limits.Limit{{Path: "/a", Op: c.op, Rate: rate}}); err != nil {
+					t.Fatal(err)
+				}
+
+				began := time.Now()
+				if err := c.write(t.Context(), cluster.noisy); err != nil {
+					t.Fatal(err)
+				}
+				if took, want := time.Since(began), writes/rate*time.Second/2; took < want {
+					t.Errorf("%d writes at %d per second took %v, want at least %v", writes, rate, took, want)
+				}
+			})
+		})
+	}
 }

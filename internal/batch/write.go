@@ -16,28 +16,43 @@ const writeWindow = 256
 
 // Write applies independent operations, and returns the error of each. It tries one transaction
 // first. If that is rejected, it sends them separately.
-func Write(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
-	errs, rejection := writeTogether(ctx, t, ops)
+//
+// Every transaction begins with the given checks, which the tier must support. An operation whose
+// check fails gets the error of that check.
+func Write(ctx context.Context, t tiers.Tier, ops []tiers.Op, checks ...tiers.Op) []error {
+	w := writer{t, checks}
+	errs, rejection := w.writeTogether(ctx, ops)
 	if errors.Is(rejection, tiers.ErrNotEmpty) {
-		return deleteLeaves(ctx, t, ops)
+		return w.deleteLeaves(ctx, ops)
 	} else if rejection != nil {
-		return writeSingly(ctx, t, ops)
+		return w.writeSingly(ctx, ops)
 	}
 	return errs
+}
+
+// writer sends the transactions of one call to Write.
+type writer struct {
+	tier   tiers.Tier
+	checks []tiers.Op
+}
+
+// submit sends txn after the checks. The caller observes ctx by waiting for the result.
+func (w writer) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	txn.Ops = slices.Concat(w.checks, txn.Ops)
+	return w.tier.Submit(context.WithoutCancel(ctx), txn)
 }
 
 var errNoTransaction = errors.New("the operations cannot share a transaction")
 
 // writeTogether sends ops as one transaction. It returns either their final errors, or the reason
 // why none was applied.
-func writeTogether(ctx context.Context, t tiers.Tier, ops []tiers.Op) (errs []error, rejection error) {
+func (w writer) writeTogether(ctx context.Context, ops []tiers.Op) (errs []error, rejection error) {
 	// A transaction that a route refuses would be reported to operators as a misrouted client.
-	lacksMulti := func(op tiers.Op) bool { return !t.Contract(op.Path).Multi }
+	lacksMulti := func(op tiers.Op) bool { return !w.tier.Contract(op.Path).Multi }
 	if len(ops) < 2 || slices.ContainsFunc(ops, lacksMulti) || ctx.Err() != nil {
 		return nil, errNoTransaction
 	}
-	txn := tiers.Txn{Ops: ops, Splittable: true}
-	_, err := t.Submit(context.WithoutCancel(ctx), txn).Wait(ctx) // Wait handles cancellation
+	_, err := w.submit(ctx, tiers.Txn{Ops: ops, Splittable: true}).Wait(ctx)
 	if err == nil || retry.Transient(err) || ctx.Err() != nil {
 		return slices.Repeat([]error{err}, len(ops)), nil
 	}
@@ -46,7 +61,7 @@ func writeTogether(ctx context.Context, t tiers.Tier, ops []tiers.Op) (errs []er
 
 // writeSingly sends one request for each operation. After a transient error, it starts no further
 // window, and the unsent operations get that error.
-func writeSingly(ctx context.Context, t tiers.Tier, ops []tiers.Op) (errs []error) {
+func (w writer) writeSingly(ctx context.Context, ops []tiers.Op) (errs []error) {
 	var failure error
 	for window := range slices.Chunk(ops, writeWindow) {
 		if failure == nil {
@@ -58,7 +73,7 @@ func writeSingly(ctx context.Context, t tiers.Tier, ops []tiers.Op) (errs []erro
 
 		sent := make([]*tiers.Pending, len(window))
 		for i, op := range window {
-			sent[i] = t.Submit(context.WithoutCancel(ctx), tiers.Txn{Ops: []tiers.Op{op}})
+			sent[i] = w.submit(ctx, tiers.Txn{Ops: []tiers.Op{op}})
 		}
 		for _, p := range sent {
 			_, err := p.Wait(ctx)
@@ -73,8 +88,8 @@ func writeSingly(ctx context.Context, t tiers.Tier, ops []tiers.Op) (errs []erro
 
 // deleteLeaves retries a transaction of deletions that has failed because a znode has children. It
 // omits all such znodes, so that the others still need only one transaction.
-func deleteLeaves(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
-	errs := findNotEmpty(ctx, t, ops)
+func (w writer) deleteLeaves(ctx context.Context, ops []tiers.Op) []error {
+	errs := w.findNotEmpty(ctx, ops)
 	var indexes []int
 	var leaves []tiers.Op
 	for i := range ops {
@@ -83,9 +98,9 @@ func deleteLeaves(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
 		}
 	}
 
-	leafErrs, rejection := writeTogether(ctx, t, leaves)
+	leafErrs, rejection := w.writeTogether(ctx, leaves)
 	if rejection != nil {
-		leafErrs = writeSingly(ctx, t, leaves)
+		leafErrs = w.writeSingly(ctx, leaves)
 	}
 	for n, i := range indexes {
 		errs[i] = leafErrs[n]
@@ -96,14 +111,14 @@ func deleteLeaves(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
 // findNotEmpty returns ErrNotEmpty for each deletion that is known to fail with it, and otherwise
 // nil. A denial takes precedence, or the caller would empty a znode that it may not delete. The
 // permission belongs to the parent, so one attempt decides for all siblings.
-func findNotEmpty(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
+func (w writer) findNotEmpty(ctx context.Context, ops []tiers.Op) []error {
 	q := tiers.Query{Fresh: true}
 	for i := range ops {
 		q.Parts = append(q.Parts, tiers.Part{Path: ops[i].Path, Want: tiers.WantStat})
 	}
 	var attempts []tiers.Op
 	byParent := make(map[string][]int) // the indexes of the znodes with children
-	for i, r := range Follow(ctx, t, q) {
+	for i, r := range Follow(ctx, w.tier, q) {
 		if r.View.Stat.NumChildren == 0 || ops[i].Kind != tiers.OpDelete {
 			continue
 		}
@@ -115,7 +130,7 @@ func findNotEmpty(ctx context.Context, t tiers.Tier, ops []tiers.Op) []error {
 	}
 
 	errs := make([]error, len(ops))
-	for n, err := range writeSingly(ctx, t, attempts) {
+	for n, err := range w.writeSingly(ctx, attempts) {
 		if !errors.Is(err, tiers.ErrNotEmpty) {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/validation"
@@ -102,7 +103,7 @@ func Set(
 	case o.dryRun:
 		return bad, nil
 	}
-	stat, err := data.Put(ctx, t, rulepath.Of(prefix), record)
+	stat, err := data.Put(ctx, apptier.As(t), rulepath.Of(prefix), record)
 	if err == nil {
 		err = enforce(ctx, t.Tier(), rulepath.Of(prefix), &stat)
 	}
@@ -240,7 +241,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 
 // Remove deletes the rule stored for prefix. It fails with strata.ErrNoNode if there is none.
 func Remove(ctx context.Context, t Tree, prefix string) error {
-	if err := data.Delete(ctx, t, rulepath.Of(prefix), data.Recursive()); err != nil {
+	if err := data.Delete(ctx, apptier.As(t), rulepath.Of(prefix), data.Recursive()); err != nil {
 		return fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return nil

@@ -89,8 +89,11 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			c.rpc.start(c.newWriteCall(w, nil))
 			return
 		}
-		switch {
-		case retry.SessionLost(err) && c.sessions.isUnresolved(w.txn.Session):
+		switch unresolved := retry.SessionLost(err) && c.sessions.isUnresolved(w.txn.Session); {
+		case unresolved && w.txn.SessionGuard && !w.replicated && !w.maybeApplied:
+			c.resendWithoutSession(w)
+			return
+		case unresolved:
 			err = fmt.Errorf("%w: the write was not applied: this member does not know the session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		case errors.Is(err, tiers.ErrSessionMoved) && c.sessions.mayReclaim(w.holder):
@@ -108,6 +111,16 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		c.sessions.complete(w, r, err)
 	}
 	return x
+}
+
+// resendWithoutSession completes w with the result of the same write outside its session. The holder
+// still has the session, so an outage must not stop a write that needs no quorum.
+func (c *Client) resendWithoutSession(w *write) {
+	txn := w.txn
+	txn.Session, txn.Pipeline = 0, nil
+	c.Submit(context.WithoutCancel(c.ctx), txn).Then(func(r tiers.Receipt, err error) {
+		c.sessions.complete(w, r, err)
+	})
 }
 
 var errReclaiming = fmt.Errorf("%w: the write was not applied: the agent is attaching the session again", tiers.ErrUnavailable)

@@ -10,7 +10,7 @@ import (
 // mayThrottle reports whether rate limits may delay the transaction t. See tiers.Txn.Waits.
 func mayThrottle(t *tiers.Txn) bool {
 	creates := func(o tiers.Op) bool { return o.Kind == tiers.OpCreate }
-	return t.Session == 0 || slices.ContainsFunc(t.Ops, creates)
+	return t.Session == 0 || t.SessionGuard || slices.ContainsFunc(t.Ops, creates)
 }
 
 // EncodeTxn returns the wire form of t.

@@ -18,6 +18,8 @@ import (
 type removeCommand struct {
 	cli.ZnodeCommand
 	recursive, dryRun bool
+	version           int32
+	created           int64 // a zxid
 }
 
 func NewRemove() *cobra.Command {
@@ -27,18 +29,24 @@ func NewRemove() *cobra.Command {
 		Short:      "Delete a znode",
 		SuggestFor: []string{"delete", "del", "unset"},
 		Long: `Delete a znode. With -r, delete its descendants first. A recursive delete is not
-atomic, so other clients may see a partially deleted subtree.
+atomic, so other clients may see a partially deleted subtree. Every write checks the conditions,
+so the command stops as soon as one fails. Conditions need a strong or readonly route.
 
 The command never prompts. --dry-run prints the paths that it would try to delete, parents first. It
 fails if part of the subtree cannot be listed, but does not check that each znode may be deleted.`,
 		Example: `  strata rm /config/limits
   strata rm -r /config/old --dry-run
-  strata rm -r /config/old`,
+  strata rm -r /config/old
+  strata rm -r /tenants/acme --if-created-zxid 0x1f`,
 		Args: cli.Args(1, 1),
 		RunE: c.Run(c.remove),
 	})
 	cmd.Flags().BoolVarP(&c.recursive, "recursive", "r", false, "delete the znode's descendants too")
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "list the znodes instead of deleting them")
+	cmd.Flags().Int32Var(&c.version, "if-version", tiers.AnyVersion, "delete only if the znode is at this `VERSION`, as shown by \"strata stat\"; -1 matches any version")
+	cmd.Flags().Int64Var(&c.created, "if-created-zxid", 0, "delete only if the znode was created at this `ZXID`, as shown by \"strata stat\"")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "if-version")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "if-created-zxid")
 	return cmd
 }
 
@@ -46,7 +54,10 @@ func (c *removeCommand) remove(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 ) (err error) {
 	path := args[0]
-	var opts []data.Option
+	opts := []data.Option{data.IfVersion(c.version)}
+	if cmd.Flags().Changed("if-created-zxid") {
+		opts = append(opts, data.IfCzxid(tiers.Zxid(c.created)))
+	}
 	if c.recursive {
 		opts = append(opts, data.Recursive())
 	}
