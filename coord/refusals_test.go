@@ -77,6 +77,33 @@ func TestEventualRouteRefusesQueueUnlessItAllowsLocks(t *testing.T) {
 	})
 }
 
+// Curator's put ignores the result of its create, so a refusal would lose the item unnoticed.
+func TestEventualRouteStoresCuratorItemsAndRefusesTheirConsumer(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		awaitSettings(t, ns[0])
+		putValue(t, ns[0], "/services/app/jobs", "")
+		for _, name := range []string{"queue-", "queue-100000005", "queue-|job 7|"} {
+			item := create("/services/app/jobs/"+name, tiers.PersistentSequential)
+			r, err := tiers.Do(t.Context(), ns[0].Tier(), tiers.Txn{Ops: []tiers.Op{item}})
+			if err != nil {
+				t.Fatalf("create of %s = %v, want success", item.Path, err)
+			}
+			take := tiers.Op{Kind: tiers.OpDelete, Path: r.Results[0].Path, Version: 0}
+			_, err = tiers.Do(t.Context(), ns[0].Tier(), tiers.Txn{Ops: []tiers.Op{take}})
+			if !errors.Is(err, tiers.ErrContract) {
+				t.Errorf("versioned delete of %s = %v, want ErrContract", take.Path, err)
+			}
+		}
+		got := ns[0].Status().Refusals
+		if len(got) != 1 || got[0].Operation != "conditional delete" || got[0].Directory != "/services/app" {
+			t.Errorf("refusals = %+v, want only the conditional deletes in /services/app", got)
+		}
+	})
+}
+
 func TestSingleMemberAcceptsEventualLockWithWarning(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

@@ -53,10 +53,7 @@ func TestTakenEntryOfLockingQueueMatches(t *testing.T) {
 
 func TestOnlyPersistentItemsOfQueueRecipesMatch(t *testing.T) {
 	for want, names := range map[bool][]string{
-		true: {
-			"entry-100-", "entry-000-", "queue-", "queue-100000005", "queue-0FFFFFFFF", "queue-|job 7|",
-			"queue-||", "queue-|1A0F3C2B9D1|", "qn-",
-		},
+		true: {"entry-100-", "entry-000-", "qn-"},
 		false: {
 			"", "entry-", "entry-10-", "sentry-100-", "queue", "my-queue-", "queue-worker-", "queue-8080-",
 			"queue-|", "fqn-", "member_", "queue-/host-",
@@ -78,6 +75,20 @@ func TestOnlyPersistentItemsOfQueueRecipesMatch(t *testing.T) {
 					t.Errorf("MatchCreate(%q, %v) = true, want false", path, mode)
 				}
 			}
+		}
+	}
+}
+
+func TestItemsOfDistributedQueueMatchOnlyOnceStored(t *testing.T) {
+	for _, name := range []string{
+		"queue-", "queue-100000005", "queue-0FFFFFFFF", "queue-|job 7|", "queue-||", "queue-|1A0F3C2B9D1|",
+	} {
+		path := "/a/" + name
+		if MatchCreate(path, tiers.PersistentSequential) {
+			t.Errorf("MatchCreate(%q) = true, want false", path)
+		}
+		if !MatchQueueItem(path + "0000000001") {
+			t.Errorf("MatchQueueItem(%q with a number) = false, want true", path)
 		}
 	}
 }
