@@ -92,7 +92,7 @@ type login struct {
 
 type loginState struct {
 	exchange SASLExchange // nil until the client's first SASL token
-	logouts  []func()     // returned by Host.Login
+	logouts  []func()     // called when the connection has closed
 }
 
 // addDigest adds the identity of a "USER:PASSWORD" credential to the connection.
@@ -170,6 +170,10 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	}
 	if user != "" && !c.authenticate(identity.Principal(user)) {
 		return l.refuse(s, failed, "sasl", "the connection has too many credentials")
+	}
+	if digest, ok := l.state.exchange.(*digestExchange); ok && user != "" {
+		c.srv.saslLogins.add(c, digest.credential)
+		l.state.logouts = append(l.state.logouts, func() { c.srv.saslLogins.remove(c) })
 	}
 	c.reportLogin()
 	s.zxid = zxidNone

@@ -5,8 +5,12 @@ import "github.com/strata-coord/strata/zkcompat/internal/digestmd5"
 // SASL configures authentication with DIGEST-MD5, Kerberos or both. An authenticated client has its
 // user name as an identity in the ACL scheme "sasl".
 type SASL struct {
-	// Users returns a user's password, or false if the user is unknown. It is called once per
-	// authentication, and must be safe for concurrent use. If nil, DIGEST-MD5 is disabled.
+	// Users returns a user's password, or false if the user is unknown. It must be safe for
+	// concurrent use. If nil, DIGEST-MD5 is disabled.
+	//
+	// It is called for each authentication, and every second for the users that are connected. A
+	// connection closes once its user is unknown or has another password. While the source of the
+	// passwords is unavailable, Users should therefore return the last known ones.
 	Users func(user string) (password string, ok bool)
 	// SuperUser names a user that bypasses all ACL checks. If it is empty, no user does. As in
 	// ZooKeeper, a user named "super" also matches every ACL entry of the sasl scheme.
@@ -44,7 +48,7 @@ func (c *SASL) begin(token []byte) SASLExchange {
 	case c.GSSAPI != nil && len(token) > 0 && token[0] == gssapiTag:
 		return c.GSSAPI.Begin()
 	case c.Users != nil:
-		return &digestExchange{exchange: digestmd5.Begin(c.Users)}
+		return newDigestExchange(c.Users)
 	}
 	return nil
 }
@@ -54,6 +58,19 @@ func (c *SASL) begin(token []byte) SASLExchange {
 type digestExchange struct {
 	exchange   *digestmd5.Exchange
 	challenged bool
+	// credential is the one with which the client's response was compared. The client has proved
+	// it once Step returns a user. A second lookup could already return a newer password.
+	credential saslCredential
+}
+
+func newDigestExchange(users digestmd5.Users) *digestExchange {
+	e := new(digestExchange)
+	e.exchange = digestmd5.Begin(func(user string) (password string, ok bool) {
+		password, ok = users(user)
+		e.credential = saslCredential{user, password}
+		return password, ok
+	})
+	return e
 }
 
 func (e *digestExchange) Step(token []byte) (reply []byte, user string, err error) {
