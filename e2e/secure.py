@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """TLS, client certificates and SASL with kazoo, on one member and on three whose leader is killed; certificates and users that change
 while the member runs. Needs openssl, kazoo and pure-sasl.   secure.py [CASE...]"""
+import contextlib
 import logging
 import os
 import signal
@@ -233,6 +234,37 @@ def sasl_users():
     assert "password" not in m.tail().replace("unknown user or wrong password", "")
 
 
+def revoked_sasl_users_are_disconnected():
+    users = os.path.join(scratch("users"), "users.yaml")
+
+    def write_users(text):
+        with open(users + ".new", "w") as f:
+            f.write(text)
+        os.chmod(users + ".new", 0o600)
+        os.rename(users + ".new", users)
+
+    write_users(USERS)
+    cluster = single("--sasl-users", users)
+    agent = harness.Agent(cluster, ["--sasl-users", users]).start().ready()
+    servers = [cluster[0], agent]
+    states = {}
+    with contextlib.ExitStack() as clients:
+        for server in servers:
+            for user, password in ("bob", "a good password"), ("alice", "geheim"), ("root", "root"):
+                client = clients.enter_context(Client(server.zk, **sasl(user, password)))
+                client.add_listener(states.setdefault((server, user), []).append)
+
+        write_users('bob: "a good password\n')
+        until("the file is rejected", lambda: all("failed to reload" in s.tail() for s in servers))
+        write_users(USERS)
+        until("the same users are reloaded", lambda: all("reloaded changed files" in s.tail() for s in servers))
+        assert not any("revoked credentials" in s.tail() for s in servers)
+
+        write_users('bob: "another password"\nroot: root\n')
+        until("the idle clients are disconnected", lambda: all(states[s, user] for s in servers for user in ("bob", "alice")))
+        assert not any(states[s, "root"] for s in servers), states
+
+
 def only_who_authenticates():
     users = os.path.join(scratch("users"), "users.yaml")
     with open(users, "w") as f:
@@ -292,5 +324,5 @@ if __name__ == "__main__":
     logging.getLogger("kazoo").propagate = False
     sys.exit(harness.run([
         tls_without_client_certificates, client_certificates_are_identities, certificates_change_while_the_member_runs, sasl_users,
-        only_who_authenticates, with_the_leader_killed,
+        revoked_sasl_users_are_disconnected, only_who_authenticates, with_the_leader_killed,
     ], sys.argv[1:]))
