@@ -80,8 +80,13 @@ func javaDate(millis int64) string {
 
 // dump implements the four-letter word "dump", which lists sessions, ephemeral znodes and
 // connections.
-func (o *console) dump(*conn) string {
-	list := o.sessions()
+func (o *console) dump(c *conn) string {
+	list := slices.Clone(o.sessions())
+	if !tiers.IsSuper(c.Identities()) {
+		for i := range list {
+			list[i].Ephemerals = withoutHidden(list[i].Ephemerals)
+		}
+	}
 	var b strings.Builder
 	sets := o.buckets(list)
 	fmt.Fprintf(&b, "SessionTracker dump:\nSession Sets (%d)/(%d):\n", len(sets), sets.count())
@@ -153,12 +158,14 @@ type dataWatches struct {
 	count     int
 }
 
-// dataWatches returns the current watches. ZooKeeper's listings omit child watches too.
-func (o *console) dataWatches() dataWatches {
+// dataWatches returns the current watches. ZooKeeper's listings omit child watches too. viewer is
+// the connection that has sent a four-letter word, or nil for the AdminServer, which shows
+// Strata's own znodes.
+func (o *console) dataWatches(viewer *conn) dataWatches {
 	ws := dataWatches{bySession: map[tiers.SessionID][]string{}, byPath: map[string][]tiers.SessionID{}}
 	o.srv.host.EachDataWatch(func(w tiers.Watcher, path string) {
-		if c, ok := w.(*conn); ok && c.srv == o.srv {
-			ws.bySession[c.session()] = append(ws.bySession[c.session()], path)
+		if c, ok := w.(*conn); ok && c.srv == o.srv && (viewer == nil || !viewer.hides(path)) {
+			ws.bySession[c.session()] = append(ws.bySession[c.session()], requestedPath(path))
 			ws.count++
 		}
 	})
@@ -192,25 +199,25 @@ func (o *console) countWatches() (n int) {
 	return n
 }
 
-func (o *console) wchs(*conn) string {
-	ws := o.dataWatches()
+func (o *console) wchs(c *conn) string {
+	ws := o.dataWatches(c)
 	return fmt.Sprintf("%d connections watching %d paths\nTotal watches:%d\n",
 		len(ws.bySession), len(ws.byPath), ws.count)
 }
 
 // wchc implements the four-letter word "wchc", which lists watched paths by session.
-func (o *console) wchc(*conn) string {
+func (o *console) wchc(c *conn) string {
 	var b strings.Builder
-	for id, paths := range sortedByKey(o.dataWatches().bySession) {
+	for id, paths := range sortedByKey(o.dataWatches(c).bySession) {
 		fmt.Fprintf(&b, "0x%x\n\t%s\n", uint64(id), strings.Join(paths, "\n\t"))
 	}
 	return b.String() + "\n"
 }
 
 // wchp implements the four-letter word "wchp", which lists watching sessions by path.
-func (o *console) wchp(*conn) string {
+func (o *console) wchp(c *conn) string {
 	var b strings.Builder
-	for path, ids := range sortedByKey(o.dataWatches().byPath) {
+	for path, ids := range sortedByKey(o.dataWatches(c).byPath) {
 		fmt.Fprintf(&b, "%s\n", path)
 		for _, id := range ids {
 			fmt.Fprintf(&b, "\t0x%x\n", uint64(id))
@@ -221,7 +228,7 @@ func (o *console) wchp(*conn) string {
 
 // watchSummary implements the AdminServer command "watch_summary", the equivalent of "wchs".
 func (o *console) watchSummary() Fields {
-	ws := o.dataWatches()
+	ws := o.dataWatches(nil)
 	return Fields{
 		{"num_connections", len(ws.bySession)},
 		{"num_paths", len(ws.byPath)},
@@ -232,7 +239,7 @@ func (o *console) watchSummary() Fields {
 // pathsBySession implements the AdminServer command "watches", the equivalent of "wchc".
 func (o *console) pathsBySession() Fields {
 	fs := Fields{}
-	for id, paths := range sortedByKey(o.dataWatches().bySession) {
+	for id, paths := range sortedByKey(o.dataWatches(nil).bySession) {
 		fs.add(strconv.FormatInt(int64(id), 10), paths)
 	}
 	return Fields{{"session_id_to_watched_paths", fs}}
@@ -241,7 +248,7 @@ func (o *console) pathsBySession() Fields {
 // sessionsByPath implements the AdminServer command "watches_by_path", the equivalent of "wchp".
 func (o *console) sessionsByPath() Fields {
 	fs := Fields{}
-	for path, ids := range sortedByKey(o.dataWatches().byPath) {
+	for path, ids := range sortedByKey(o.dataWatches(nil).byPath) {
 		fs.add(path, ids)
 	}
 	return Fields{{"path_to_session_ids", fs}}

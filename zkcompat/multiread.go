@@ -23,6 +23,7 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	parts := make([]tiers.Part, len(ops))
 	for i := range ops {
 		q := queryOf(&ops[i])
+		q.Path = c.tierPath(q.Path)
 		s.parts[i].op, s.parts[i].path = ops[i].Op, q.Path
 		parts[i] = tiers.Part{Path: q.Path, Want: q.Want}
 	}
@@ -31,9 +32,13 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	}
 	q := tiers.Query{Parts: parts}
 	after := c.prepareRead(&q)
+	childless := c.hidesChildren(tiers.OwnPath) // store may not read the credentials
 	store := func(i int, v tiers.View, err error) {
 		p := &s.parts[i]
 		c.srv.redact(p.path, &v)
+		if childless && p.path == tiers.OwnPath {
+			hideChildren(&v)
+		}
 		p.view.set(&v)
 		p.err = err
 		if err == nil && p.op == jute.OpGetData {

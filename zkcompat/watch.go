@@ -47,7 +47,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	if q.Decode(d) != nil || q.Value != jute.AddPersistent && q.Value != jute.AddRecursive {
 		return c.replyMalformed(s)
 	}
-	path, scope := rooted(q.Path), tiers.ScopePersistent
+	path, scope := c.tierPath(rooted(q.Path)), tiers.ScopePersistent
 	if q.Value == jute.AddRecursive {
 		scope = tiers.ScopeRecursive
 		c.out.resetReplay(path)
@@ -92,7 +92,7 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 	if !known {
 		return c.replyMalformed(s)
 	}
-	path := rooted(q.Path) // an empty path would make Unwatch remove all watches
+	path := c.tierPath(rooted(q.Path)) // an empty path would make Unwatch remove all watches
 	// Tiers cannot order this request among others, so earlier ones must complete first, and later
 	// ones must wait.
 	run := func() error {
@@ -105,6 +105,10 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 			found = c.removeWatches(s, path, scope)
 		} else {
 			found = c.srv.cfg.Tier.HasWatch(c, path, scope)
+		}
+		// A hidden event may have consumed the child watch, on which the client still relies.
+		if c.hidesChildren(path) && (scope == tiers.ScopeChildren || scope == tiers.ScopeAny) {
+			found = true
 		}
 		var err error
 		if !found {
@@ -171,7 +175,7 @@ func scopeOfType(t int32) (s tiers.Scope, known bool) {
 type rearm struct {
 	query tiers.Query
 	// found is the event to send if the znode exists but the watch could not be restored. The lost
-	// field is the event to send if the znode does not exist, or 0 for no event.
+	// field is the event to send if the znode does not exist. Either is 0 for no event.
 	found, lost tiers.EventType
 }
 
@@ -224,8 +228,12 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 			watch := &tiers.WatchSpec{
 				Watcher: c, Scope: scopeOf(want), Rearm: true, Since: since, ExpectMissing: missing,
 			}
-			query := tiers.Query{Path: rooted(p), Want: want, Watch: watch}
-			all = append(all, rearm{query: query, found: found, lost: lost})
+			query := tiers.Query{Path: c.tierPath(rooted(p)), Want: want, Watch: watch}
+			w := rearm{query: query, found: found, lost: lost}
+			if c.hidesEvent(&tiers.Event{Type: found, Path: query.Path}) {
+				w.found = 0
+			}
+			all = append(all, w)
 		}
 	}
 	add(q.Data, tiers.WantStat, false, tiers.NodeDataChanged, tiers.NodeDeleted)
@@ -252,7 +260,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		}
 		follow(c, s, all[i].query, func(r tiers.Receipt, err error) {
 			missed, known := missedEvent(c, &all[i], &r.View, err)
-			s.late[i] = lateEvent{missed, all[i].query.Path}
+			s.late[i] = lateEvent{missed, requestedPath(all[i].query.Path)}
 			if !known || c.isUnchecked(all[i].query.Path, &r.View) {
 				c.out.mu.Lock()
 				if known {
@@ -280,14 +288,14 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 // missed events are not replayed for them.
 func restorePersistentWatches(c *conn, q *jute.SetWatches) error {
 	for _, p := range q.Persistent {
-		if err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopePersistent, c); err != nil {
+		if err := c.srv.cfg.Tier.AddWatch(c.tierPath(rooted(p)), tiers.ScopePersistent, c); err != nil {
 			return err
 		}
 	}
 	for _, p := range q.Recursive {
 		// Skip a watch that is too deep. No connection could restore it, and an error would cost the
 		// client its other watches.
-		err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopeRecursive, c)
+		err := c.srv.cfg.Tier.AddWatch(c.tierPath(rooted(p)), tiers.ScopeRecursive, c)
 		if err != nil && !errors.Is(err, tiers.ErrBadArguments) {
 			return err
 		}
