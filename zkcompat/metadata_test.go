@@ -457,6 +457,7 @@ func TestCountOfVisibleZnodesIgnoresConcurrentWrites(t *testing.T) {
 				private := create(tiers.OwnPath, "")
 				private.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("auth")}}
 				super.do(private, jute.CodeOK)
+				super.do(create(hiddenDir, ""), jute.CodeOK)
 
 				tier.remaining.Store(tc.creates)
 				count := c.sendOp(jute.NodeOp{Op: jute.OpGetAllChildrenNumber, Path: "/zookeeper"})
