@@ -9,10 +9,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Strata's own znodes, below tiers.OwnPath, are world-readable, because every agent needs them. They
-// name the paths of rules, releases and drains regardless of those paths' ACLs, so this server shows
-// them only to super users. For any other client, tiers.OwnPath has no children. NoAuth would stop
-// the tools that walk the whole tree, and would confirm a guessed name.
+// Strata's own znodes, below tiers.OwnPath, are world-readable, because every agent needs them.
+// They name the paths of rules, releases and drains regardless of those paths' ACLs, so this server
+// shows them only to super users. For any other client, tiers.OwnPath has no children. NoAuth would
+// stop the tools that walk the whole tree, and would confirm a guessed name.
 //
 // No response may depend on whether a hidden znode exists, so no request reaches one. The server
 // substitutes a stand-in for its path: an invalid path with the same depth, at which no znode can
@@ -89,8 +89,8 @@ func hasStandIn(op tiers.Op) bool {
 }
 
 // withStandInErrors wraps the callback of a transaction. A tier can reject a stand-in as malformed,
-// although the client's path was not. Such a create is denied instead, and any other operation finds
-// no znode.
+// although the client's path was not. Such a create is denied instead, and any other operation
+// finds no znode.
 func withStandInErrors(
 	ops []tiers.Op, respond func(tiers.Receipt, error),
 ) func(tiers.Receipt, error) {

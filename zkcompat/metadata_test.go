@@ -43,7 +43,7 @@ type metadataSite struct {
 	cluster *coordtest.Cluster
 }
 
-// metadataNodes add the node that has the listener to a cluster of one member, and return its index.
+// metadataNodes add the listener's node to a cluster of one member, and return its index.
 var metadataNodes = map[string]func(*coordtest.Cluster) int{
 	"member": func(*coordtest.Cluster) int { return 0 },
 	"agent":  func(c *coordtest.Cluster) int { return c.AddAgent() },
@@ -233,8 +233,12 @@ func TestOnlySuperUserReadsMetadata(t *testing.T) {
 				if slices.Contains(paths, hiddenZnode) != sees {
 					t.Errorf("super user %t: descendants of %s = %q", sees, root, paths)
 				}
+				start := time.Now()
 				if n := client.countDescendants(root); int(n) != len(paths) {
 					t.Errorf("super user %t: count of %s = %d, want %d", sees, root, n, len(paths))
+				}
+				if took := time.Since(start); took > time.Second {
+					t.Errorf("super user %t: count of %s took %v, want a few round trips", sees, root, took)
 				}
 			}
 		}
@@ -472,4 +476,29 @@ func TestCountOfVisibleZnodesIgnoresConcurrentWrites(t *testing.T) {
 			})
 		})
 	}
+}
+
+// stalledTier never completes a count of descendants.
+type stalledTier struct{ *memtier.Tier }
+
+func (s stalledTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	if q.Want == tiers.WantDescendants {
+		return new(tiers.Pending)
+	}
+	return s.Tier.Follow(ctx, q, after)
+}
+
+func TestCountOfVisibleZnodesFailsWhenConnectionCloses(t *testing.T) {
+	t.Parallel()
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		tier := stalledTier{memtier.New(memtier.Options{})}
+		t.Cleanup(tier.Close)
+		ts := newTestServerWithTier(t, tier.Tier, tier, mode)
+		c := ts.connect()
+		count := c.sendOp(jute.NodeOp{Op: jute.OpGetAllChildrenNumber, Path: "/"})
+		ts.waitFor("the count is in flight", func() bool { return ts.server.Stats().Outstanding == 1 })
+		ts.server.DisconnectAll()
+		c.expectReply(count, jute.CodeConnectionLoss)
+		c.expectClosed()
+	})
 }
