@@ -123,7 +123,8 @@ func (c *Check) probeFor(i *Instance) func(context.Context) error {
 }
 
 // HTTP returns a check that sends a GET request and passes on a 2xx status. Status 429 (Too Many
-// Requests) is a warning. Redirects are not followed and count as failures.
+// Requests) is a warning. Redirects are not followed and count as failures. The request has the
+// header "Accept: */*".
 //
 // url is normally a path, such as "/healthz", which is requested from the instance's own address.
 // An absolute URL is requested as given.
@@ -204,6 +205,7 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
 	}
+	request.Header.Set("Accept", "*/*") // some frameworks refuse a request without this header
 	maps.Copy(request.Header, header)
 	if host := header.Get("Host"); host != "" {
 		request.Host = host // net/http ignores Host in Request.Header

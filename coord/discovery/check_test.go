@@ -81,3 +81,34 @@ func TestHTTPCheckSendsCredentialsOfURL(t *testing.T) {
 		t.Errorf("Probe() = %v, want nil", err)
 	}
 }
+
+// Some frameworks refuse a request without an Accept header.
+func TestHTTPChecksAcceptAnyContentTypeByDefault(t *testing.T) {
+	t.Parallel()
+	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusTeapot) // fails the check, whose error quotes the body
+		fmt.Fprint(w, "accept=", r.Header["Accept"])
+	})
+	plain, secure := httptest.NewServer(echo), httptest.NewTLSServer(echo)
+	defer plain.Close()
+	defer secure.Close()
+	config := secure.Client().Transport.(*http.Transport).TLSClientConfig
+	ask := func(c discovery.Check, s *httptest.Server) error {
+		return c.Ask(t.Context(), s.Listener.Addr().String())
+	}
+	json := http.Header{"accept": {"application/json"}}
+
+	for name, c := range map[string]struct {
+		err  error
+		want string
+	}{
+		"path":       {ask(discovery.HTTP("/", time.Minute), plain), "accept=[*/*]"},
+		"URL":        {discovery.HTTP(plain.URL, time.Minute).Probe(t.Context()), "accept=[*/*]"},
+		"HTTPS":      {ask(discovery.HTTPS("/", config, time.Minute), secure), "accept=[*/*]"},
+		"own header": {ask(discovery.HTTPWithHeader("/", json, time.Minute), plain), "accept=[application/json]"},
+	} {
+		if !strings.HasSuffix(fmt.Sprint(c.err), c.want) {
+			t.Errorf("%s: check = %v, want %s", name, c.err, c.want)
+		}
+	}
+}
