@@ -22,12 +22,8 @@ import (
 	"github.com/strata-coord/strata/server"
 )
 
-const (
-	// reminderInterval is how often a daemon that is not ready logs the reason.
-	reminderInterval = 5 * time.Second
-	// traceFlushTimeout bounds the export of the remaining spans at exit.
-	traceFlushTimeout = 10 * time.Second
-)
+// reminderInterval is how often a daemon that is not ready logs the reason.
+const reminderInterval = 5 * time.Second
 
 // process wraps a server with the features of a standalone daemon: signal handling, systemd
 // notifications, the trace exporter, the reloadable settings and the "ready" line on stdout.
@@ -123,9 +119,7 @@ func (p *process) reload() error {
 func (p *process) close() error {
 	p.systemd.Stopping()
 	err := p.srv.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), traceFlushTimeout)
-	defer cancel()
-	p.traces.close(ctx)
+	p.traces.close()
 	return err
 }
 

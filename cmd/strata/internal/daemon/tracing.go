@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -20,6 +21,10 @@ import (
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/trafficotel"
 )
+
+// traceFlushTimeout bounds the export of the remaining spans at exit. A collector that is down
+// must not make a restart outlast the leases of the process's clients.
+const traceFlushTimeout = 2 * time.Second
 
 // tracing exports spans to an OpenTelemetry collector. The zero value exports nothing.
 type tracing struct{ provider *sdk.TracerProvider }
@@ -83,9 +88,14 @@ func headersWithLogin(user *url.Userinfo) map[string]string {
 	return headers
 }
 
-// close flushes the remaining spans.
-func (t *tracing) close(ctx context.Context) {
-	if t.provider != nil {
-		_ = t.provider.Shutdown(ctx) // failures go to the error handler
+// close exports the remaining spans, and drops them if that takes longer than traceFlushTimeout.
+func (t *tracing) close() {
+	if t.provider == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), traceFlushTimeout)
+	defer cancel()
+	if err := t.provider.Shutdown(ctx); err != nil {
+		otel.Handle(fmt.Errorf("wait %v for the collector at exit: %w", traceFlushTimeout, err))
 	}
 }

@@ -1,10 +1,16 @@
 package daemon
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
+
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestTraceExportSendsTheLoginOfItsURL(t *testing.T) {
@@ -29,7 +35,7 @@ func TestTraceExportSendsTheLoginOfItsURL(t *testing.T) {
 			}
 			_, span := traces.provider.Tracer("test").Start(t.Context(), "write")
 			span.End()
-			traces.close(t.Context())
+			traces.close()
 
 			if len(received) == 0 {
 				t.Fatal("the collector received no export")
@@ -43,4 +49,30 @@ func TestTraceExportSendsTheLoginOfItsURL(t *testing.T) {
 			}
 		})
 	}
+}
+
+// silentCollector is an exporter whose collector does not respond until the channel is closed.
+type silentCollector chan struct{}
+
+func (c silentCollector) ExportSpans(context.Context, []sdk.ReadOnlySpan) error {
+	<-c
+	return nil
+}
+
+func (silentCollector) Shutdown(context.Context) error { return nil }
+
+func TestStopWaitsTwoSecondsForTraceCollector(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		collector := make(silentCollector)
+		defer close(collector)
+		traces := tracing{sdk.NewTracerProvider(sdk.WithBatcher(collector))}
+		_, span := traces.provider.Tracer("test").Start(t.Context(), "write")
+		span.End()
+
+		start := time.Now()
+		traces.close()
+		if took := time.Since(start); took != 2*time.Second {
+			t.Errorf("close took %v, want 2s", took)
+		}
+	})
 }
