@@ -180,3 +180,19 @@ func TestDashboardStatPanelsShowCurrentValueWithThresholds(t *testing.T) {
 		t.Error("the dashboard has no stat panel")
 	}
 }
+
+// By default, systemd also sends SIGTERM to a running check command or hook, which then fails.
+func TestUnitsThatRunCommandsLetThemFinish(t *testing.T) {
+	for _, name := range []string{"strata.service", "strata-agent.service", "strata-sync@.service"} {
+		unit, err := os.ReadFile(filepath.Join(packaging, "systemd", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// A hook may run for a minute after SIGTERM.
+		for _, want := range []string{"KillMode=mixed", "TimeoutStopSec=90"} {
+			if !slices.Contains(strings.Fields(string(unit)), want) {
+				t.Errorf("%s lacks %s", name, want)
+			}
+		}
+	}
+}
