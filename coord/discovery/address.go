@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 
-	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/hostaddr"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,8 +24,6 @@ const (
 	byAddressCheck = "address check"
 )
 
-var errWildcard = errors.New("invalid instance address: want a host that callers can reach, not a wildcard")
-
 // CheckAddr returns an error that wraps strata.ErrBadArguments unless callers can connect to addr.
 // A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
 // number from 1 to 65535. An IPv6 zone consists of letters, digits, dots, hyphens and underscores.
@@ -39,8 +35,8 @@ func CheckAddr(addr string) error {
 	return nil
 }
 
-// checkAddr validates a HOST:PORT address. It returns errWildcard if the only problem is a wildcard
-// host, such as 0.0.0.0.
+// checkAddr validates a HOST:PORT address. It returns hostaddr.ErrWildcard if the only problem is a
+// wildcard host, such as 0.0.0.0.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -54,7 +50,7 @@ func checkAddr(addr string) error {
 	ip = ip.WithZone("").Unmap()
 	switch {
 	case host == "" || ip.IsUnspecified():
-		return errWildcard
+		return hostaddr.ErrWildcard
 	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return errors.New("invalid instance address: want a host, not a multicast or broadcast address")
 	case ip.Is6() && ip.IsLinkLocalUnicast() && zone == "":
@@ -110,87 +106,13 @@ func (i *Instance) flagUnusable() {
 
 // resolveAddr validates the address of an instance that is about to be registered through node. It
 // replaces a wildcard host with an address of this host. An instance may have no address.
-func (i *Instance) resolveAddr(node Node) error {
+func (i *Instance) resolveAddr(node Node) (err error) {
 	if i.Addr == "" || i.isHostOnly() {
 		return nil
 	}
-	if err := CheckAddr(i.Addr); !errors.Is(err, errWildcard) {
+	if err := CheckAddr(i.Addr); !errors.Is(err, hostaddr.ErrWildcard) {
 		return err
 	}
-	local, err := localAddrs(node)
-	if err != nil {
-		return fmt.Errorf("resolve wildcard address %q: %w", i.Addr, err)
-	}
-	i.Addr, err = resolveWildcard(i.Addr, clusterFacingAddr(node), local)
+	i.Addr, err = hostaddr.Resolve(i.Addr, steps.NodeOf(node))
 	return err
-}
-
-// resolveWildcard replaces a wildcard host, such as 0.0.0.0, with an address of this machine. It
-// prefers the address that the cluster sees, unless that belongs to a relay or a NAT gateway.
-// Otherwise it takes the first global address, IPv4 first, as a member does. Loopback is a last
-// resort, and only if the cluster itself is reached over loopback.
-func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string, error) {
-	host, port, _ := net.SplitHostPort(addr) // validated by the caller
-	// Go's dual-stack listeners report [::], so only 0.0.0.0 restricts the address family.
-	wildcard, _ := netip.ParseAddr(host)
-	ipv4Only := wildcard.Unmap().Is4()
-	for _, suitable := range []func(netip.Addr) bool{
-		func(ip netip.Addr) bool { return ip.IsGlobalUnicast() && ip == facing },
-		func(ip netip.Addr) bool { return ip.IsGlobalUnicast() && ip.Is4() },
-		netip.Addr.IsGlobalUnicast,
-		func(ip netip.Addr) bool { return ip.IsLoopback() && facing.IsLoopback() },
-	} {
-		n := slices.IndexFunc(local, func(ip netip.Addr) bool {
-			return suitable(ip) && (ip.Is4() || !ipv4Only)
-		})
-		if n >= 0 {
-			return net.JoinHostPort(local[n].String(), port), nil
-		}
-	}
-	return "", fmt.Errorf("resolve wildcard address %q: this host has no address that callers can reach: set Instance.Addr to one: %w", addr, tiers.ErrBadArguments)
-}
-
-// clusterFacingAddr returns the source address of an agent or the bind address of a member. The
-// result is invalid if node provides neither.
-func clusterFacingAddr(node Node) netip.Addr {
-	switch n := steps.NodeOf(node).(type) {
-	case apptier.Dialer:
-		return n.From()
-	case apptier.Listener:
-		if bound, ok := n.Addr().(*net.TCPAddr); ok {
-			return bound.AddrPort().Addr().Unmap()
-		}
-	}
-	return netip.Addr{}
-}
-
-// localAddrs returns the addresses of the running network interfaces of node's machine, in
-// interface order.
-func localAddrs(node Node) ([]netip.Addr, error) {
-	if host := simhook.HostOf(node.Tier()); host != nil {
-		return []netip.Addr{host.IP}, nil
-	}
-	interfaces, err := net.Interfaces()
-	if err != nil {
-		return nil, err
-	}
-	var local []netip.Addr
-	for _, iface := range interfaces {
-		if iface.Flags&net.FlagUp == 0 || iface.Flags&(net.FlagRunning|net.FlagLoopback) == 0 {
-			continue
-		}
-		addrs, err := iface.Addrs()
-		if err != nil {
-			return nil, err
-		}
-		for _, a := range addrs {
-			prefix, err := netip.ParsePrefix(a.String())
-			// Skip non-loopback addresses on the loopback interface: they are virtual IPs that
-			// several hosts share.
-			if err == nil && prefix.Addr().IsLoopback() == (iface.Flags&net.FlagLoopback != 0) {
-				local = append(local, prefix.Addr())
-			}
-		}
-	}
-	return local, nil
 }
