@@ -27,11 +27,11 @@ const stopTimeout = 3 * time.Second
 //     effect on an entry whose znode was taken over.
 //   - A stop abandons the sessions, so the znodes remain for the next process until they expire.
 //
-// Only one goroutine may call reconcile, logChanges and stop.
+// Only one goroutine may call reconcile and logChanges, and finally drain and abandon.
 type registrar struct {
 	log     *slog.Logger
 	node    discoveryhttp.Node
-	running context.Context // canceled at the end of stop
+	running context.Context // canceled at the end of drain
 	cancel  context.CancelFunc
 	work    sync.WaitGroup // tracks the obsolete entries
 
@@ -106,8 +106,8 @@ func (g *registrar) logChanges() {
 	}
 }
 
-// stop ends the checks, and leaves the instances registered for the next process.
-func (g *registrar) stop() {
+// drain drains the instances that callers can do without, and waits for the obsolete entries.
+func (g *registrar) drain() {
 	defer g.cancel()
 	defer time.AfterFunc(stopTimeout, g.cancel).Stop()
 	services := make(map[string][]*serviceEntry)
@@ -122,6 +122,10 @@ func (g *registrar) stop() {
 	}
 	drains.Wait()
 	g.work.Wait()
+}
+
+// abandon ends the checks, and leaves the instances registered for the next process.
+func (g *registrar) abandon() {
 	for _, x := range g.current() {
 		x.abandon()
 	}

@@ -334,6 +334,84 @@ func TestIncompleteOrInvalidFileChangesNothing(t *testing.T) {
 	})
 }
 
+func TestFileWithoutSettingsChangesNothing(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		for name, text := range map[string]string{
+			"line end":            "\n",
+			"white space":         " \t\r\n\r\n",
+			"comment":             "# Generated. Do not edit.\n",
+			"document start":      "---\n",
+			"document end":        "...\n",
+			"empty documents":     "%YAML 1.2\n---\n# a\n...\n---\n",
+			"null":                "null\n",
+			"tilde":               "--- ~\r\n",
+			"empty mapping":       "{}",
+			"byte order mark":     "\ufeff",
+			"UTF-16":              "\xff\xfe\r\x00\n\x00",
+			"big-endian UTF-16":   "\xfe\xff\x00#\x00a\x00\n",
+			"ignored second part": "---\n# header\n---\nservices: [" + web("a:1", "") + "]\n",
+		} {
+			h.write(text)
+			time.Sleep(5 * time.Second)
+			if h.reloadErr() == nil {
+				t.Errorf("%s: reloadErr() = nil, want an error", name)
+			}
+			f.expectReady("a:1")
+
+			h.edit(web("a:1", ""))
+			time.Sleep(5 * time.Second)
+		}
+
+		h.edit()
+		time.Sleep(5 * time.Second)
+		f.expectReady("")
+		h.write("# nothing depends on this file\n")
+		time.Sleep(5 * time.Second)
+		if err := h.reloadErr(); err != nil {
+			t.Errorf("reloadErr() = %v without entries, want nil", err)
+		}
+	})
+}
+
+func TestFileWithoutSettingsKeepsSyncEntries(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost()
+		for _, step := range []struct {
+			text string
+			want int
+		}{
+			{fmt.Sprintf("sync: ['/config/a=%s.synced']\n", h.path), 1},
+			{"", 1},
+			{"# a comment\n", 1},
+			{"sync: []\n", 0},
+		} {
+			h.write(step.text)
+			time.Sleep(5 * time.Second)
+			if got := len(h.Status()); got != step.want {
+				t.Errorf("with the file %q, %d files are synced, want %d", step.text, got, step.want)
+			}
+		}
+	})
+}
+
+func TestRunningHookDoesNotExpireInstancesAtStop(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""))
+		defer f.forbidGap()()
+		time.Sleep(configPollInterval / 2) // between two polls, which replace the syncers
+		hooked := &fileSetSyncer{set: new(settings.FileSet), stop: func() {}}
+		hooked.work.Go(func() { time.Sleep(time.Minute) }) // longer than registrationTimeout
+		h.files.mu.Lock()
+		h.files.syncers = append(h.files.syncers, hooked)
+		h.files.mu.Unlock()
+
+		h.shutDown()
+		f.expectReady("a:1")
+	})
+}
+
 func TestRestartKeepsOnlyInstanceReady(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		h := f.startHost(web("a:1", "check-passes: 3"))

@@ -66,14 +66,15 @@ func (r *reloader) read(s *settings.Common) (settings.Reloadable, error) {
 	if r.file == "" {
 		return s.Reloadable, nil
 	}
-	info, err := os.Stat(r.file)
-	switch inUse := r.services.hasEntries(); {
-	case errors.Is(err, os.ErrNotExist) && s.SyncFromFlag && !inUse: // nothing depends on the file
-		return settings.Reloadable{Sync: s.Sync}, nil
-	case err == nil && info.Size() == 0 && inUse: // "COMMAND > FILE" is slow, or has failed
-		return settings.Reloadable{}, errors.New(`the file is empty: to remove all services, write "services: []"`)
+	inUse := r.services.hasEntries() || !s.SyncFromFlag && len(r.files.currentSyncers()) > 0
+	if _, err := os.Stat(r.file); errors.Is(err, os.ErrNotExist) && s.SyncFromFlag && !inUse {
+		return settings.Reloadable{Sync: s.Sync}, nil // nothing depends on the file
 	}
-	return s.ReadAgain()
+	next, err := s.ReadAgain()
+	if err == nil && next.Empty != nil && inUse { // "COMMAND > FILE" is slow, or has failed
+		err = fmt.Errorf(`%w; to remove all entries, write "services: []" or "sync: []"`, next.Empty)
+	}
+	return next, err
 }
 
 // applyServices applies the services setting once it has been unchanged for a poll interval, and
@@ -112,8 +113,10 @@ func (r *reloader) Start(node discovery.Reader) {
 		start(x)
 	}
 	r.work.Go(func() {
+		// A running hook can outlast the session of an abandoned instance, so abandon them last.
+		defer r.services.abandon()
 		defer r.files.reconcileSyncers(nil, start)
-		defer r.stopServices()
+		defer r.drainServices()
 		if r.file == "" && !r.services.hasEntries() {
 			<-ctx.Done()
 		}
@@ -127,10 +130,10 @@ func (r *reloader) Start(node discovery.Reader) {
 	})
 }
 
-// stopServices applies the latest file, and stops the registrar. An entry that was removed just
+// drainServices applies the latest file, and drains the registrar. An entry that was removed just
 // before the stop would otherwise remain as a last resort.
-func (r *reloader) stopServices() {
-	defer r.services.stop()
+func (r *reloader) drainServices() {
+	defer r.services.drain()
 	if !r.services.hasEntries() {
 		return
 	}

@@ -43,6 +43,9 @@ type Common struct {
 type Reloadable struct {
 	Sync     FileSets
 	Services Services
+
+	// Empty is not nil if the file has no settings, for example only comments. It describes that.
+	Empty error
 }
 
 func (s *Common) registerReloadable(f *pflag.FlagSet) {

@@ -63,9 +63,12 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	case len(entries) > 0:
 	case bytes.Count(src, []byte("---")) > 1 && !textfile.IsBlank(src):
 		// The parser stops at an empty document.
-		s.Notes = append(s.Notes, `the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
+		s.Empty = errors.New(`the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
 	default:
-		s.Notes = append(s.Notes, "the configuration file contains no settings")
+		s.Empty = errors.New("the configuration file contains no settings")
+	}
+	if s.Empty != nil {
+		s.Notes = append(s.Notes, s.Empty.Error())
 	}
 
 	s.file = yamlFile{path: path, entries: make(map[string]document.Entry)}
