@@ -11,6 +11,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // backgroundCommand is a running command. Its stop function returns the exit code.
@@ -177,13 +182,14 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 func TestServicesCommandsRejectInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"services a b":                  "want one of drain, drains",
-		"services -w":                   "requires the NAME",
-		"services a//b":                 "invalid service name",
-		"services -o xml":               "want text or json",
-		"services register api":         "missing argument",
-		"services register api :80":     "specify the address that callers connect to",
-		"services register api [::]:80": "not a wildcard",
+		"services a b":             "want one of drain, drains",
+		"services -w":              "requires the NAME",
+		"services a//b":            "invalid service name",
+		"services -o xml":          "want text or json",
+		"services register api":    "missing argument",
+		"services register api :0": "specify the address that callers connect to",
+		"services register api a:1 --check-failures 2":                  "requires a check",
+		"services register api a:1 --check-tcp --check-ca ca.pem":       "--check-ca has no effect",
 		"services register api a:1 --check-tcp --check-tls":             "mutually exclusive",
 		"services register api a:1 --check-http http://b/":              "take a URL path",
 		"services register api a:1 --check-tcp --check-every 0s":        "must be positive",
@@ -201,4 +207,40 @@ func TestServicesCommandsRejectInvalidArguments(t *testing.T) {
 			t.Errorf("%s: exit %d, %s; want %q", args, code, errs, want)
 		}
 	}
+}
+
+func TestServicesRegisterReloadsCheckCA(t *testing.T) {
+	t.Chdir(t.TempDir())
+	server := startRotatingServer(t)
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	write(t, "ca.pem", readText(t, "new/web/ca.pem"))
+	register := startCommand(t, "services", "register", "web", server.addr,
+		"--check-https", "/", "--check-ca", "ca.pem", "--check-every", "50ms", "--check-timeout", "1m")
+	defer register.stop()
+
+	register.expectLine("strata: not registered")
+	write(t, "ca.pem", readText(t, "old/web/ca.pem"))
+	polltest.Until(t, "the instance is registered", 50*time.Millisecond, 20*time.Second, func() bool {
+		_, out, _ := runStrata("ls", "/services/web")
+		return strings.Contains(out, server.addr)
+	})
+}
+
+func TestServicesRegisterResolvesWildcardAsGoDoes(t *testing.T) {
+	members := startMember(t, "one", t.TempDir()).addrs["members"]
+	a, err := agent.Open(t.Context(), agent.Config{Members: []string{members}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	reg, err := discovery.Register(t.Context(), a, "/services/go", discovery.Instance{Addr: ":80"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reg.Close()
+	id := strings.TrimSpace(expectCommand(t, "ls /services/go --members "+members, 0, ":80"))
+
+	register := startCommand(t, "services", "register", "web", ":80", "--members", members)
+	defer register.stop()
+	register.expectLine("registered " + id + " at /services/web")
 }

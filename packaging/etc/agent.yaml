@@ -18,7 +18,7 @@ trust-loopback: false
 #zk-listen: 127.0.0.1:2182
 
 # Programs on this host to register and check. Edits apply without a restart. The keys are name,
-# address and the flags of "strata services register".
+# address and the flags of "strata services register". ":80" means port 80 at this host's address.
 #services:
-#  - {name: web, address: "10.0.0.5:80", check-http: /healthz}
-#  - {name: redis, address: "10.0.0.5:6379", check-tcp: true, check-every: 1s}
+#  - {name: web, address: ":80", check-http: /healthz}
+#  - {name: redis, address: ":6379", check-tcp: true, check-every: 1s}

@@ -46,7 +46,7 @@ The instances under "services" in the --config file follow that rule even withou
   members: [10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400]
   member-tls-cert: /etc/strata/web/cert.pem
   services:
-    - {name: web, address: "10.0.0.5:80", check-http: /healthz}`,
+    - {name: web, address: ":80", check-http: /healthz}`,
 		Example: `  strata agent --members 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 --member-tls-cert web/cert.pem`,
 		Args:    cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

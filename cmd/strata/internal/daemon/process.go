@@ -70,6 +70,7 @@ func runProcess(
 		return err
 	}
 	p.srv.ReportReloadErr(p.config.reloadErr)
+	p.srv.ReportReloadErr(p.config.caReloadErr)
 	line, err := open(ctx, p)
 	switch {
 	case ctx.Err() != nil, errors.Is(p.srv.Err(), coord.ErrLeft):
@@ -109,7 +110,7 @@ func (p *process) wait(ctx context.Context, hangup <-chan os.Signal) error {
 
 // reload rereads the files of the listeners, the reloadable settings and the agent tokens.
 func (p *process) reload() error {
-	err := errors.Join(p.srv.Reload(), p.config.desired.Reload())
+	err := errors.Join(p.srv.Reload(), p.config.reload())
 	if p.tokens != nil {
 		err = errors.Join(err, p.tokens.Reload())
 	}

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -52,10 +53,35 @@ func (g *registrar) current() []*serviceEntry {
 
 func (g *registrar) hasEntries() bool { return len(g.current()) > 0 }
 
+// checkCAs returns the CA files that the checks of the entries use.
+func (g *registrar) checkCAs() settings.CheckCAs {
+	all := make(settings.CheckCAs)
+	for _, x := range g.current() {
+		all.Add(x.CA)
+	}
+	return all
+}
+
+// claimID gives x the ID that results from its wildcard host, unless another entry has that ID. The
+// file's own check for repeated entries cannot know it.
+func (g *registrar) claimID(x *serviceEntry, id string) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, other := range g.entries {
+		if other != x && other.Dir == x.Dir && other.id() == id {
+			return fmt.Errorf("another entry already lists the instance %s/%s: remove one, or give each its own id", x.Dir, id)
+		}
+	}
+	x.resolvedID.Store(&id)
+	return nil
+}
+
 // reconcile starts the new entries of want, and retires the obsolete ones. It does not block.
 func (g *registrar) reconcile(want settings.Services) {
+	g.mu.Lock() // throughout, so that a new entry's claimID sees the new list
+	defer g.mu.Unlock()
 	obsolete := make(map[string]*serviceEntry)
-	for _, x := range g.current() {
+	for _, x := range g.entries {
 		obsolete[x.Path()] = x
 	}
 	next := make([]*serviceEntry, len(want))
@@ -67,15 +93,12 @@ func (g *registrar) reconcile(want settings.Services) {
 			delete(obsolete, x.Path())
 			continue
 		}
-		next[i] = startEntry(g.running, &want[i], shared, g.log)
+		next[i] = g.startEntry(&want[i], shared)
 		added[want[i].Dir] = append(added[want[i].Dir], next[i])
 	}
 	for _, x := range obsolete {
 		g.work.Go(func() { x.retire(g.running, added[x.Dir]) })
 	}
-
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.entries = next
 }
 
@@ -84,7 +107,7 @@ func (g *registrar) failing() (all []admin.FailingRegistration) {
 	for _, x := range g.current() {
 		if err := x.problem(); err != nil {
 			all = append(all,
-				admin.FailingRegistration{Service: x.Dir, ID: x.Instance.ID, Reason: err.Error()})
+				admin.FailingRegistration{Service: x.Dir, ID: x.id(), Reason: err.Error()})
 		}
 	}
 	return all
@@ -136,7 +159,7 @@ func drainService(ctx context.Context, dir string, entries []*serviceEntry) {
 	var node discovery.Reader
 	local := make(map[string]*discovery.Registration)
 	for _, x := range entries {
-		node, local[x.Instance.ID] = x.state()
+		node, local[x.id()] = x.state()
 	}
 	service, err := discovery.Follow(ctx, node, dir)
 	if err == nil {

@@ -85,7 +85,7 @@ func (h *host) start() {
 		for i := range next.Services {
 			if check := &next.Services[i].Instance.Check; check.Ask != nil {
 				check.Ask = h.probe
-			} else if check.Probe != nil {
+			} else if check.Probe != nil && next.Services[i].Fault == nil {
 				addr := next.Services[i].Instance.Addr
 				check.Probe = func(ctx context.Context) error { return h.probe(ctx, addr) }
 			}
@@ -518,5 +518,96 @@ func TestEntriesOfOneFileShareSession(t *testing.T) {
 		if first.EphemeralOwner != last.EphemeralOwner {
 			t.Errorf("owners = %v and %v, want one session", first.EphemeralOwner, last.EphemeralOwner)
 		}
+	})
+}
+
+func TestEntryWithUnusedOptionFailsAlone(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		const unchecked = `{name: web, address: "a:1", check-every: 1s}`
+		h := f.startHost(unchecked, web("b:1", ""))
+		f.expectReady("b:1")
+		h.expectFailing("/services/web a:1 --check-every has no effect")
+
+		h.edit(web("a:1", ""))
+		time.Sleep(5 * time.Second)
+		f.expectReady("a:1")
+		h.expectFailing("")
+
+		// The instance of the previous process must not remain as a last resort without a check.
+		h.shutDown()
+		h.edit(unchecked)
+		h.start()
+		time.Sleep(time.Minute)
+		f.expectReady("")
+	})
+}
+
+func TestEntryWithUnusedOptionIsReportedDuringOutage(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost()
+		f.Isolate(1)
+		defer f.Heal()
+		h.edit(`{name: web, address: ":1", check-mark: true}`)
+		time.Sleep(5 * time.Second)
+		h.expectFailing("--check-mark has no effect")
+	})
+}
+
+func TestWildcardAddressGivesEachHostItsOwnInstance(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		first, second := f.startHost(web(":80", "")), f.startHost(web(":80", ""))
+		a, b := f.Host(1)+":80", f.Host(2)+":80"
+		f.expectReady(a + " " + b)
+		f.stat("/services/web/" + a)
+		first.expectFailing("")
+
+		f.down.Store(b, true)
+		time.Sleep(5 * time.Second)
+		second.expectFailing("/services/web " + b + " " + b + " is down")
+
+		// The only instance stays ready while its address is respelled, and in a restart.
+		defer f.forbidGap()()
+		for _, addr := range []string{a, "0.0.0.0:80", "[::]:80"} {
+			first.edit(web(addr, "check-passes: 3, check-mark: true"))
+			time.Sleep(10 * time.Second)
+			first.expectFailing("")
+		}
+		first.shutDown()
+		first.start()
+		time.Sleep(time.Minute)
+		f.expectReady(a)
+	})
+}
+
+func TestWildcardAddressKeepsExplicitID(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.startHost(web(":80", "id: one"))
+		if i := f.web.Set().Get("one"); i == nil || i.Addr != f.Host(1)+":80" {
+			t.Errorf("instance one = %+v, want the address %s:80", i, f.Host(1))
+		}
+	})
+}
+
+func TestWildcardAddressThatRepeatsAnotherEntryFails(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web(":80", ""), web("0.0.0.0:80", ""), `{name: db, address: ":80"}`)
+		f.expectReady(f.Host(1) + ":80")
+		if got := h.FailingRegistrations(); len(got) != 1 || !strings.Contains(got[0].Reason, "another entry") {
+			t.Errorf("failing registrations = %v, want one repeated entry", got)
+		}
+	})
+}
+
+// Which of a host's addresses is the right one depends on its connection to the cluster.
+func TestWildcardAddressIsResolvedOnlyWithCluster(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost()
+		f.Isolate(1)
+		h.edit(web(":80", ""))
+		time.Sleep(time.Minute)
+		h.expectFailing("/services/web :80 " + errPending.Error())
+		f.Heal()
+		time.Sleep(20 * time.Second)
+		f.expectReady(f.Host(1) + ":80")
 	})
 }

@@ -50,6 +50,9 @@ func (r *reloader) open(s *settings.Common, log *slog.Logger) (err error) {
 				_, _, err = cli.ReadLogin(login)
 			}
 		}
+		if err == nil {
+			err = r.services.checkCAs().Load(next.Services, log)
+		}
 		return next, err
 	}, log.With("keys", "sync, services"))
 	if err != nil {
@@ -98,6 +101,14 @@ func (r *reloader) reloadErr() error {
 		return nil
 	}
 	return fmt.Errorf("failed to reload %s, so the previous sync and services settings stay in use and a restart could fail: the log has the cause", r.file)
+}
+
+// caReloadErr returns an error while the changed CA file of a health check cannot be loaded.
+func (r *reloader) caReloadErr() error { return r.services.checkCAs().ReloadErr() }
+
+// reload rereads the --config file and the CA files of the health checks.
+func (r *reloader) reload() error {
+	return errors.Join(r.desired.Reload(), r.services.checkCAs().Reload())
 }
 
 var _ admin.Registrar = (*reloader)(nil)

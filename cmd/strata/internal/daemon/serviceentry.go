@@ -35,6 +35,8 @@ type serviceEntry struct {
 	work          sync.WaitGroup     // tracks register
 	ended         atomic.Bool        // set by abandon
 	loggedFailure bool               // owned by registrar.logChanges
+	// resolvedID is set by registrar.claimID, if the address has a wildcard host.
+	resolvedID atomic.Pointer[string]
 
 	mu      sync.Mutex
 	node    discovery.Reader        // has the entry's login; set with reg; guarded by mu
@@ -51,28 +53,57 @@ type entryNode struct {
 // Tier bypasses an agent's cache, which may lag, and would load and store each service for one read.
 func (n entryNode) Tier() tiers.Tier { return tiers.Uncached(n.user.Tier()) }
 
-func startEntry(
-	ctx context.Context, s *settings.Service, shared *sharedSession, log *slog.Logger,
-) *serviceEntry {
-	x := &serviceEntry{Service: s, session: shared, log: log.With("instance", s.Path())}
+func (g *registrar) startEntry(s *settings.Service, shared *sharedSession) *serviceEntry {
+	ctx, cancel := context.WithCancel(g.running)
+	x := &serviceEntry{
+		Service: s, session: shared, log: g.log.With("instance", s.Path()), cancel: cancel,
+	}
 	shared.users.Add(1)
-	ctx, x.cancel = context.WithCancel(ctx)
-	x.work.Go(func() { x.register(ctx) })
+	x.work.Go(func() { x.register(ctx, g) })
 	return x
 }
 
+// id returns the ID of the instance. Until a wildcard host is resolved, the default ID contains it.
+func (x *serviceEntry) id() string {
+	if id := x.resolvedID.Load(); id != nil {
+		return *id
+	}
+	return cmp.Or(x.Instance.ID, x.Instance.Addr)
+}
+
+// resolve returns the instance to register, with this host's address in place of a wildcard.
+func (x *serviceEntry) resolve(ctx context.Context, g *registrar) (discovery.Instance, error) {
+	i := x.Instance
+	if !settings.HasWildcardHost(&i) {
+		return i, nil
+	}
+	// Wait for the cluster. An agent that has started offline does not yet know which of the host's
+	// addresses the members see, and could choose another one than before its restart.
+	err := retry.Do(ctx, retry.Recoverable, func() error {
+		_, err := x.session.Session(ctx)
+		return err
+	})
+	if err == nil {
+		err = settings.ResolveAddress(&i, g.node)
+	}
+	if err == nil {
+		err = g.claimID(x, i.ID)
+	}
+	return i, err
+}
+
 // register retries until it has a registration, or ctx is done.
-func (x *serviceEntry) register(ctx context.Context) {
+func (x *serviceEntry) register(ctx context.Context, g *registrar) {
 	var user discovery.Reader
 	for {
 		var reg *discovery.Registration
-		var err error
-		if user == nil {
+		instance, err := x.resolve(ctx, g)
+		if err == nil && user == nil {
 			user, _, err = cli.LogIn(x.session.node, x.Login, x.log)
 		}
 		node := entryNode{user, x.session}
 		if err == nil {
-			reg, err = discovery.Register(ctx, node, x.Dir, x.Instance)
+			reg, err = discovery.Register(ctx, node, x.Dir, instance)
 		}
 		x.mu.Lock()
 		x.node, x.reg, x.refusal = node, reg, err
@@ -100,12 +131,13 @@ func (x *serviceEntry) registered() bool {
 	return reg != nil && reg.Registered()
 }
 
-// failure returns the reason why the registration was refused or the check is failing, or nil.
+// failure returns the reason why the entry or its registration was refused, or why the check is
+// failing. It returns nil if there is none.
 func (x *serviceEntry) failure() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.reg == nil {
-		return x.refusal
+		return cmp.Or(x.Fault, x.refusal)
 	}
 	return x.reg.CheckErr()
 }
@@ -129,7 +161,7 @@ func (x *serviceEntry) isStarting(ctx context.Context) bool {
 		return false
 	}
 	node, _ := x.state()
-	i, err := discovery.Get(ctx, node, x.Dir, x.Instance.ID)
+	i, err := discovery.Get(ctx, node, x.Dir, x.id())
 	return err != nil || i.State == discovery.Starting
 }
 
@@ -144,7 +176,7 @@ func (x *serviceEntry) retire(ctx context.Context, successors []*serviceEntry) {
 		}
 	}
 	if ctx.Err() != nil && slices.ContainsFunc(successors, func(s *serviceEntry) bool {
-		return s.Path() == x.Path()
+		return s.Path() == x.Path() || s.id() == x.id()
 	}) {
 		return // the next process takes the znode over
 	}

@@ -3,7 +3,7 @@ package servicescmd
 import (
 	"encoding/pem"
 	"errors"
-	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -34,7 +34,11 @@ func parseInstanceFlags(args ...string) (discovery.Instance, error) {
 	if err := flags.Parse(args); err != nil {
 		return discovery.Instance{}, err
 	}
-	return r.Read("127.0.0.1:1", flags)
+	i, ca, err := r.Read("127.0.0.1:1", flags)
+	if err == nil {
+		err = ca.Load(slog.New(slog.DiscardHandler))
+	}
+	return i, err
 }
 
 func parseCheckFlags(args ...string) (discovery.Check, error) {
@@ -120,7 +124,9 @@ func TestGRPCCheckWithAndWithoutTLS(t *testing.T) {
 		Bytes: identity.Certificate().Raw})))
 	for _, secure := range []bool{false, true} {
 		var opts []grpc.ServerOption
+		flags := []string{"--check-grpc"}
 		if secure {
+			flags = append(flags, "--check-tls", "--check-ca", ca)
 			opts = append(opts, grpc.Creds(credentials.NewServerTLSFromCert(
 				&identity.TLS.Certificates[0])))
 		}
@@ -135,8 +141,7 @@ func TestGRPCCheckWithAndWithoutTLS(t *testing.T) {
 		go server.Serve(l)
 		for service, want := range map[string]string{"": "", "down": "NOT_SERVING",
 			"none": "unknown"} {
-			check, err := parseCheckFlags("--check-grpc", "--check-service", service,
-				fmt.Sprintf("--check-tls=%v", secure), "--check-ca", ca)
+			check, err := parseCheckFlags(append(flags, "--check-service", service)...)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -123,6 +123,7 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	errs.Add(err)
 	if len(errs) == 0 {
 		errs.Add(s.checkListenerFiles(warningLogger(stderr)))
+		errs.Add(s.checkServices(warningLogger(stderr)))
 		errs.Add(checkAgentCredentials(cfg, s.Listen != ""))
 		info, err := os.Stat(s.Dir)
 		errs.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)

@@ -79,6 +79,7 @@ func (s *Member) CheckFiles() error { return s.loadFiles(slog.New(slog.DiscardHa
 func (s *Member) loadFiles(log *slog.Logger) error {
 	var errs confparse.Errors
 	errs.Add(s.checkListenerFiles(log))
+	errs.Add(s.checkServices(log))
 	if err := coord.CheckKey(s.Bind, s.keyFile, s.insecureMembers); err != nil {
 		errs.Add(ExplainMemberError(err, s))
 	}

@@ -1,8 +1,11 @@
 package settings
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,14 +23,25 @@ const maxServices = 1000
 
 // Service is one entry of the services setting: an instance to keep registered.
 type Service struct {
-	Dir      string // the path of the service
-	Instance discovery.Instance
-	Login    string         // the name of the login file, or empty
-	source   *document.Node // the entry as written in the file
+	Dir      string             // the path of the service
+	Instance discovery.Instance // as written; see ResolveAddress
+	CA       *CheckCA           // of the instance's check, or nil
+	Login    string             // the name of the login file, or empty
+	// Fault is not nil if the entry has an option that no check uses. That fails only this entry,
+	// and not the file, on which the host's other clients depend. The entry's check then always
+	// returns Fault, which also removes an instance that an earlier process has left registered.
+	Fault error
+
+	source *document.Node // the entry as written in the file
 }
 
-// Path returns the path of the instance's znode.
-func (s *Service) Path() string { return s.Dir + "/" + s.Instance.ID }
+// Path returns the path of the instance's znode, except that a wildcard host is not resolved.
+func (s *Service) Path() string { return s.Dir + "/" + cmp.Or(s.Instance.ID, s.Instance.Addr) }
+
+// locate adds the position of the entry to err.
+func (s *Service) locate(err error) error {
+	return fmt.Errorf("services: line %d: %w", s.source.Line, err)
+}
 
 // Equal reports whether s and o were parsed from identical entries.
 func (s *Service) Equal(o *Service) bool { return sameYAML(s.source, o.source) }
@@ -86,6 +100,22 @@ func (s *Services) yaml() *document.Node {
 	return all
 }
 
+// checkServices returns the errors of the services setting that parsing does not report: faulty
+// entries, and CA files that cannot be loaded.
+func (s *Common) checkServices(log *slog.Logger) error {
+	var found, errs confparse.Errors
+	for i := range s.Services {
+		if x := &s.Services[i]; x.Fault != nil {
+			found.Add(x.locate(x.Fault))
+		}
+	}
+	found.Add(make(CheckCAs).Load(s.Services, log))
+	for _, err := range found {
+		errs.Add(fmt.Errorf("%s: %w", s.file.path, err))
+	}
+	return errs.Err()
+}
+
 // readService parses an entry, whose keys are name, address and the flags of "strata services
 // register". Its errors name the line.
 func readService(n *document.Node) (x Service, err error) {
@@ -122,7 +152,11 @@ func readService(n *document.Node) (x Service, err error) {
 
 	x.Dir, err = ServiceDir(*name)
 	if err == nil {
-		x.Instance, err = flags.Read(*address, keys)
+		x.Instance, x.CA, err = flags.Read(*address, keys)
+	}
+	if fault, ok := errors.AsType[*unusedOptionError](err); ok {
+		x.Fault, err = fault, nil
+		x.Instance.Check.Probe = func(context.Context) error { return fault }
 	}
 	if err == nil && x.Login != "" {
 		_, _, err = cli.ReadLogin(x.Login)

@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // readServices returns the entries of a file that has only the key services, and their printed form.
@@ -59,7 +62,7 @@ func TestInvalidServicesAreRefusedWithTheirLine(t *testing.T) {
 		"services:\n  - name: web":                             "line 2: the entry needs",
 		"services:\n  - address: a:1":                          "line 2: the entry needs",
 		"services:\n  - {name: .., address: a:1}":              "line 2: invalid service name",
-		"services:\n  - {name: a, address: ':1'}":              "line 2: unusable address",
+		"services:\n  - {name: a, address: ':0'}":              "line 2: unusable address",
 		entry + "    chek-tcp: true":                           `line 4: unknown key "chek-tcp"`,
 		entry + "    check-tcp: 3":                             "line 4: check-tcp",
 		entry + "    zone: [a]":                                "line 4: setting zone",
@@ -82,7 +85,7 @@ func TestInvalidServicesAreRefusedWithTheirLine(t *testing.T) {
 		entry + "    port: {a: 0}":                             "line 2: --port",
 		entry + "    weight: 1001":                             "line 2: --weight",
 		entry + "    meta: {weight: heavy}":                    "line 2: --meta",
-		entry + "    check-port: a":                            "line 2: --check-port",
+		entry + "    check-port: a\n    check-tcp: on":         "line 2: --check-port",
 		entry + "    login: missing":                           "line 2: ",
 		entry + "  - {name: web, id: a:1, address: b:1}":       "line 4: instance /services/web/a:1 is already listed in line 2",
 		"services:" + strings.Repeat("\n  - a", maxServices+1): "want at most 1000",
@@ -121,5 +124,64 @@ func TestPrintedServicesAreReadBackUnchanged(t *testing.T) {
 		if err != nil || len(got) != 1 || !got[0].Equal(&want[0]) || strings.Contains(printed, "secret") {
 			t.Errorf("value %q is printed as\n%s\nwhich is read as another entry, error %v", value, printed, err)
 		}
+	}
+}
+
+func TestOptionThatCheckIgnoresFailsOnlyItsEntry(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoShell)
+	const (
+		anyCheck = "check-every check-timeout check-failures check-passes check-mark "
+		network  = anyCheck + "check-port "
+		tls      = "check-ca check-server-name "
+	)
+	usedOptions := map[string]string{
+		"zone: no-check":                    "",
+		"check-tcp: false":                  "",
+		"check-command: 'false'":            anyCheck,
+		"check-tcp: true":                   network,
+		"check-http: /":                     network + "check-header",
+		"check-https: /":                    network + tls + "check-header",
+		"check-tls: true":                   network + tls,
+		"check-grpc: true":                  network + "check-service",
+		"check-grpc: true, check-tls: true": network + tls + "check-service",
+	}
+	values := map[string]string{ // the numbers are the defaults
+		"check-every": "5s", "check-timeout": "0s", "check-failures": "1", "check-passes": "1",
+		"check-mark": "true", "check-port": "admin", "check-ca": "missing.pem",
+		"check-server-name": "web", "check-header": "'A: b'", "check-service": "'false'",
+	}
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(InstanceFlags).Register(flags)
+	kinds := strings.Fields("check-http check-https check-tcp check-tls check-grpc check-command")
+	flags.VisitAll(func(f *pflag.Flag) {
+		if strings.HasPrefix(f.Name, "check-") && values[f.Name] == "" && !slices.Contains(kinds, f.Name) {
+			t.Errorf("the test has no value for the option %s", f.Name)
+		}
+	})
+
+	for check, used := range usedOptions {
+		for option, value := range values {
+			keys := fmt.Sprintf("%s, %s: %s", check, option, value)
+			all, _, err := readServices("services: [{name: web, address: 'a:1', port: {admin: 2}, " + keys + "}]")
+			if err != nil {
+				t.Errorf("%s: error = %v, want a valid file", keys, err)
+				continue
+			}
+			fault := all[0].Fault
+			if slices.Contains(strings.Fields(used), option) {
+				if fault != nil {
+					t.Errorf("%s: Fault = %v, want nil", keys, fault)
+				}
+			} else if !strings.HasPrefix(fmt.Sprint(fault), "--"+option+" has no effect") {
+				t.Errorf("%s: Fault = %v, want an error about the option", keys, fault)
+			}
+		}
+	}
+}
+
+func TestDisabledSwitchesNeedNoCheck(t *testing.T) {
+	all, _, err := readServices("services: [{name: web, address: 'a:1', check-tls: false, check-mark: false}]")
+	if err != nil || all[0].Fault != nil {
+		t.Errorf("entries = %+v, %v, want one without a fault", all, err)
 	}
 }
