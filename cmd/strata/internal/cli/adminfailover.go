@@ -122,7 +122,7 @@ func (c *AdminClient) chooseMember(ctx context.Context) (*url.URL, error) {
 		}
 	}
 	if fallback == nil {
-		return nil, fmt.Errorf("cannot use the admin API of any member in --members or STRATA_MEMBERS: %w", errors.Join(errs...))
+		return nil, noMemberError(errs)
 	}
 	return fallback, nil
 }
