@@ -2,8 +2,7 @@ package main
 
 import (
 	"crypto/tls"
-	"io"
-	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -91,7 +90,8 @@ func startRotatingServer(t *testing.T) *rotatingServer {
 			rpc.ServeHTTP(w, r)
 		}
 	}))
-	web.EnableHTTP2, web.Config.ErrorLog = true, log.New(io.Discard, "", 0)
+	web.EnableHTTP2 = true
+	web.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	web.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return &tls.Config{Certificates: []tls.Certificate{*s.certificate.Load()}, NextProtos: []string{"h2"}}, nil
 	}}

@@ -78,7 +78,7 @@ func TestDetailedExitCodeRetriesOnlyFailuresToConnect(t *testing.T) {
 					return nil, &net.OpError{Op: "dial", Net: "tcp", Err: cause}
 				}
 
-				// The test omits the rest of the command, whose signal handler cannot run on fake time.
+				// Omit the rest of the command, whose signal handler cannot run on fake time.
 				b, flags := new(backupCommand), pflag.NewFlagSet("", pflag.ContinueOnError)
 				b.register(flags)
 				if err := flags.Parse(strings.Fields(c.args)); err != nil {
