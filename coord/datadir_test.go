@@ -14,7 +14,9 @@ func TestFailedFirstStartCreatesNoDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	one := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", InsecureMembers: true})
+	one := openNode(t, Config{
+		Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:0"},
+	})
 	for desc, cfg := range map[string]Config{
 		"taken port": {Name: "two", Bind: l.Addr().String()},
 		"taken name": {Name: "one", Bind: "127.0.0.1:0", Join: []string{one.Addr().String()}},

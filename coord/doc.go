@@ -44,6 +44,7 @@
 //	})
 //
 // A member that has Join addresses but no BootstrapExpect waits to be added to an existing cluster.
+// A member with neither is a cluster of its own, which no other member can join.
 //
 // # Roles
 //

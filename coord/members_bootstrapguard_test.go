@@ -64,7 +64,7 @@ func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 	}
 }
 
-func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
+func TestWipedFirstMemberThatJoinsOnlyItselfRejoins(t *testing.T) {
 	t.Parallel()
 	for _, downtime := range []time.Duration{0, time.Minute} {
 		if longtest.Level1() && downtime > 0 {
@@ -73,15 +73,12 @@ func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 		t.Run(downtime.String(), func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "plain")
-				c.base = Config{InsecureMembers: true}
-				c.start("m0")
-				c.base.Join = []string{"m0:7400"}
+				c.base = Config{Join: []string{"m0:7400"}}
 				c.awaitRecovery()
 				w.markCluster(c.node("m1"), "a")
 				c.kill("m0")
 				c.Wipe("m0")
 				time.Sleep(downtime)
-				c.base.Join = nil
 				c.awaitRecovery()
 				w.expectClusterData(c.node("m0"), "a")
 			})
@@ -160,7 +157,7 @@ func TestWipedFounderDoesNotElectItselfWhileReplaying(t *testing.T) {
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		join := c.base.Join
-		c.base = Config{InsecureMembers: true}
+		c.base = Config{Join: []string{"m0:7400"}}
 		c.start("m0")
 		ready(t, c.node("m0"))
 		for range 600 { // more than one batch of entries precedes the second configuration

@@ -93,16 +93,13 @@ func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
-		c.base = Config{InsecureMembers: true}
-		c.start("m0")
-		c.base.Join = []string{"m0:7400"}
+		c.base = Config{Join: []string{"m0:7400"}}
 		c.awaitRecovery()
 		w.markCluster(c.node("m1"), "a")
 		c.kill("m0")
 		c.Wipe("m0")
 		time.Sleep(10 * time.Second)
 		c.Net().Partition([]string{c.Host("m0")}, []string{c.Host("m1"), c.Host("m2")})
-		c.base.Join = nil
 		c.start("m0")
 		w.markCluster(c.node("m0"), "b")
 		c.Net().Heal()

@@ -46,7 +46,9 @@ func TestCloseReleasesResourcesAndKeepsData(t *testing.T) {
 
 // Each configuration fails at a different step of Open.
 func TestFailedOpenLeaksNoGoroutines(t *testing.T) {
-	one := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", InsecureMembers: true})
+	one := openNode(t, Config{
+		Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:0"},
+	})
 	ready(t, one)
 	leak := goleak.IgnoreCurrent()
 	for _, cfg := range []Config{

@@ -157,7 +157,9 @@ func TestOpenRejectsUnusableDirectoryNameOrAddress(t *testing.T) {
 	write(filepath.Join(foreign, "letter.txt"), "dear")
 	write(filepath.Join(corrupt, datadir.MetaFile), "{")
 	dir := t.TempDir()
-	one := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0", InsecureMembers: true})
+	one := openNode(t, Config{
+		Name: "one", Dir: dir, Bind: "127.0.0.1:0", Join: []string{"127.0.0.1:0"},
+	})
 	addr := one.Addr().String()
 	for _, c := range []struct {
 		cfg  Config

@@ -2,9 +2,7 @@ package coord
 
 import (
 	"errors"
-	"fmt"
 	"net"
-	"strings"
 
 	"github.com/strata-coord/strata/internal/agent/agentserver"
 	"github.com/strata-coord/strata/internal/apptier"
@@ -15,25 +13,22 @@ import (
 // This file decides what a process without a certificate or cluster key may do on the peer port.
 //
 // Members trust each other, so a process that can join a cluster can bypass its ACLs. A member that
-// is not configured to have peers therefore accepts none: it generates a cluster key that no other
-// process has, which closes Raft, gossip, snapshots and cluster queries. Agents are admitted as
-// follows, where a trusted agent may claim any identity:
+// [Config.acceptsNoMembers] closes Raft, gossip, snapshots and cluster queries to all processes. It
+// is private if it has no setting for authenticating or trusting peers either. Where agents need no
+// credential, they are admitted as follows, and a trusted agent may claim any identity:
 //
-//	                      anonymous agent    command with the local admin token
-//	open to members       trusted            trusted
-//	accepts no members    untrusted          trusted
-//	Standalone            untrusted          super user
-//	RefuseAnonymous       refused            as above
+//	                   anonymous agent    command with the local admin token
+//	not private        trusted            trusted
+//	private            untrusted          trusted
+//	Standalone         untrusted          super user
+//	RefuseAnonymous    refused            as above
 
 var errAnonymousFleet = errors.New("coord: instances with Role Auto cannot refuse anonymous agents, because they have no credential themselves: set Config.KeyFile, or require Config.TLS")
 
-// acceptsNoMembers reports whether c describes a voter that no other member can join. Members of
-// package coordtest are exempt, because a test can add members at any time.
-func (c *Config) acceptsNoMembers() bool {
-	_, simulated := c.Network.(simulatedDisk)
-	expectsPeers := len(c.Join) > 0 || c.BootstrapExpect > 1 || c.fleet != nil
-	admitsPeers := c.KeyFile != "" || c.TLS != TLS{} || c.InsecureMembers
-	return c.Standalone || c.Role == Voter && !expectsPeers && !admitsPeers && !simulated
+// isPrivate reports whether c describes a member that trusts no other process on its peer port,
+// except for commands with the local admin token.
+func (c *Config) isPrivate() bool {
+	return c.acceptsNoMembers() && c.KeyFile == "" && c.TLS == TLS{} && !c.InsecureMembers
 }
 
 // admitsAnonymous reports whether agents need no credential, unless RefuseAnonymous is set.
@@ -41,23 +36,13 @@ func (c *Config) admitsAnonymous() bool {
 	return c.KeyFile == "" && (c.TLS.Cert == "" || c.TLS.Optional)
 }
 
-// checkAlone returns an error if the member accepts no other member, but its Raft configuration
-// lists one. It would otherwise wait for a quorum permanently, or never update its replicas.
-func (m *member) checkAlone() error {
-	var others []string
-	for _, s := range m.strong.Servers() {
-		if s.Name != m.cfg.Name {
-			others = append(others, s.Address)
-		}
-	}
-	if !m.alone || len(others) == 0 {
-		return nil
-	}
-	return fmt.Errorf("coord: the data directory %s lists other members, but member %s is configured to accept none: start it with --join %s (in Go: Config.Join)",
-		m.cfg.Dir, m.cfg.Name, strings.Join(others, ","))
-}
-
 var _, _ apptier.PeerPort = (*member)(nil), (*autoNode)(nil)
+
+// IsPrivate implements apptier.PeerPort.
+func (m *member) IsPrivate() bool { return m.private }
+
+// IsPrivate implements apptier.PeerPort.
+func (*autoNode) IsPrivate() bool { return false }
 
 // RefuseAnonymous implements apptier.PeerPort.
 func (m *member) RefuseAnonymous() error {
@@ -91,7 +76,7 @@ func (m *member) identifyAgent(c net.Conn) (agentserver.Agent, error) {
 	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	if plaintext && !m.cfg.Standalone {
 		// The agent gets no identity for its address, which its remote clients would share.
-		a.Trusted = !anonymous || !m.alone
+		a.Trusted = !anonymous || !m.private
 		if !a.Relayed {
 			a.Name = host
 		}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func (w *testNetwork) openAnonymousAgent() *Node {
 	return openNode(w.t, Config{Role: Agent, Join: []string{loneAddr}, Network: w.net.Host("10.0.1.1")})
 }
 
-func TestOnlyVoterWithoutPeerSettingsAcceptsNoMembers(t *testing.T) {
+func TestOnlyVoterThatExpectsNoPeersAcceptsNoMembers(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg  Config
 		want bool
@@ -40,9 +41,9 @@ func TestOnlyVoterWithoutPeerSettingsAcceptsNoMembers(t *testing.T) {
 		"replica":    {Config{Role: Replica}, false},
 		"join":       {Config{Role: Voter, Join: []string{loneAddr}}, false},
 		"expect":     {Config{Role: Voter, BootstrapExpect: 2}, false},
-		"key":        {Config{Role: Voter, KeyFile: "key"}, false},
-		"TLS":        {Config{Role: Voter, TLS: TLS{Cert: "cert"}}, false},
-		"insecure":   {Config{Role: Voter, InsecureMembers: true}, false},
+		"key":        {Config{Role: Voter, KeyFile: "key"}, true},
+		"TLS":        {Config{Role: Voter, TLS: TLS{Cert: "cert"}}, true},
+		"insecure":   {Config{Role: Voter, InsecureMembers: true}, true},
 	} {
 		if got := c.cfg.acceptsNoMembers(); got != c.want {
 			t.Errorf("%s: acceptsNoMembers = %v, want %v", name, got, c.want)
@@ -50,36 +51,62 @@ func TestOnlyVoterWithoutPeerSettingsAcceptsNoMembers(t *testing.T) {
 	}
 }
 
-func TestLoneMemberRefusesMembersUntilItListsItself(t *testing.T) {
+func TestLoneMemberRefusesClusterQueries(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		cfg := w.loneConfig()
-		one := openNode(t, cfg)
-		ready(t, one)
-		two := w.addNode(Config{Name: "two", Dir: t.TempDir(), Role: Replica, Join: []string{loneAddr}})
-		until(t, "the refused member names the remedy", func() bool {
-			return strings.Contains(fmt.Sprint(two.ReadyErr()), "its own address in --join")
-		})
-		w.expectRoster(one, "one")
-
+		ready(t, openNode(t, w.loneConfig()))
 		dialer := peernet.NewDialer(w.net.Host("10.0.1.1"), peernet.Options{})
 		_, err := peerrpc.Call(t.Context(), dialer, peerrpc.MethodQuery, loneAddr, []byte("{}"))
 		if !strings.Contains(fmt.Sprint(err), peernet.ErrNoMembers.Error()) {
 			t.Errorf("cluster query = %v, want ErrNoMembers", err)
 		}
-
-		failOnError(t, one.Close())
-		cfg.Join = []string{loneAddr}
-		one = openNode(t, cfg)
-		ready(t, one, two)
-
-		failOnError(t, one.Close())
-		cfg.Join = nil
-		_, err = Open(t.Context(), cfg)
-		if want := "--join " + two.Addr().String(); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("Open without Join = %v, want an error with %q", err, want)
-		}
 	})
+}
+
+func TestCredentialsOfLoneMemberDecideOnAgents(t *testing.T) {
+	t.Parallel()
+	const refused, untrusted, trusted = "refused", "untrusted", "trusted"
+	for setting, want := range map[string]struct{ anonymous, withKey string }{
+		"none":                 {untrusted, refused},
+		"insecure":             {trusted, refused},
+		"key":                  {refused, trusted},
+		"TLS":                  {refused, refused},
+		"optional TLS":         {trusted, refused},
+		"key and TLS":          {refused, refused},
+		"key and optional TLS": {refused, trusted},
+	} {
+		t.Run(setting, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				cfg := w.memberAt(newCredentials(t, setting), "one", loneAddr)
+				one := openNode(t, cfg)
+				putValue(t, one, "/secret", "1")
+				putACL(t, one, "/secret", webOnly)
+				accessWith := func(keyFile string) string {
+					a := openNode(t, Config{
+						Role: Agent, Join: []string{loneAddr}, KeyFile: keyFile, Network: w.net.Host("10.0.1.1"),
+					})
+					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+					defer cancel()
+					if a.Ready(ctx) != nil {
+						return refused
+					}
+					_, err := a.Tier().Read(ctx,
+						tiers.Query{Path: "/secret", Want: tiers.WantData, Caller: []tiers.Identity{aclWeb}})
+					if errors.Is(err, tiers.ErrNoAuth) {
+						return untrusted
+					}
+					failOnError(t, err)
+					return trusted
+				}
+				if got := accessWith(""); got != want.anonymous {
+					t.Errorf("an anonymous agent is %s, want %s", got, want.anonymous)
+				}
+				if got := accessWith(cmp.Or(cfg.KeyFile, newCredentials(t, "key").KeyFile)); got != want.withKey {
+					t.Errorf("an agent with a key is %s, want %s", got, want.withKey)
+				}
+			})
+		})
+	}
 }
 
 func TestAnonymousAgentOfLoneMemberCannotClaimIdentities(t *testing.T) {
@@ -207,7 +234,7 @@ func TestOnlyMemberThatOthersCanJoinWaitsAtFirstStart(t *testing.T) {
 	}{
 		"plain":        {func(*Config) {}, 0, 50 * time.Millisecond},
 		"standalone":   {func(c *Config) { c.Standalone = true }, 0, 50 * time.Millisecond},
-		"insecure":     {func(c *Config) { c.InsecureMembers = true }, 1400 * time.Millisecond, 2 * time.Second},
+		"insecure":     {func(c *Config) { c.InsecureMembers = true }, 0, 50 * time.Millisecond},
 		"lists itself": {func(c *Config) { c.Join = []string{loneAddr} }, 1400 * time.Millisecond, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {

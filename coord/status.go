@@ -174,6 +174,9 @@ func (m *member) status() Status {
 		notices = append(notices, fmt.Sprintf("no UDP packets arrive from %s, although TCP works: allow UDP between the members' peer ports, or gossip may declare live members dead",
 			strings.Join(blocked, ", ")))
 	}
+	if notice := m.ownJoinNotice.Load(); notice != nil {
+		notices = append(notices, *notice)
+	}
 	if warning := m.sessions.IDWarning(); warning != "" {
 		notices = append(notices, warning)
 	}

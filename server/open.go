@@ -46,7 +46,6 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 		return nil, err
 	}
 	s.completeNodeConfig(&cfg)
-	s.peerPortWarning.Store(peerPortWarning(&cfg))
 	s.member.openErr.Store(nil) // /readyz must not report the error of an earlier attempt
 	node, err := coord.Open(ctx, cfg)
 	if err != nil {
@@ -54,6 +53,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 		return nil, err
 	}
 	s.closeNode = node.Close
+	s.peerPortWarning.Store(peerPortWarning(node, &cfg))
 	if err := s.attachNode(node); err != nil {
 		return nil, err
 	}

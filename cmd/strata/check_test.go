@@ -164,3 +164,38 @@ func FuzzConfigFile(f *testing.F) {
 		}
 	})
 }
+
+func TestCheckFlagReportsMissingJoinOfRunningMember(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	one := startMember(t, "one", dir, joinable)
+	two := startMember(t, "two", t.TempDir(), "--join", one.addrs["members"])
+	all := one.addrs["members"] + "," + two.addrs["members"]
+	for name, c := range map[string]struct {
+		flags  []string
+		code   int
+		stderr string
+	}{
+		"no join":     {nil, 1, "--join " + all},
+		"insecure":    {[]string{"--insecure-members"}, 1, "--join " + all},
+		"own address": {[]string{"--join", "127.0.0.1:7400"}, 0, "second cluster"},
+		"all members": {[]string{"--join", all}, 0, ""},
+	} {
+		code, _, stderr := runStrata(append([]string{"serve", "--check", "--data-dir", dir}, c.flags...)...)
+		if code != c.code || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {
+			t.Errorf("%s: --check: exit %d, stderr %q, want %d and %q", name, code, stderr, c.code, c.stderr)
+		}
+	}
+}
+
+func TestCheckFlagWarnsOfUnreadableDataDirectory(t *testing.T) {
+	dir := t.TempDir()
+	// Reading this segment fails even for root.
+	if err := os.MkdirAll(filepath.Join(dir, "strong/log/00000000000000000001-0000000000000000.wal"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	code, _, stderr := runStrata("serve", "--check", "--data-dir", dir)
+	if want := "whether this member needs --join"; code != 0 || !strings.Contains(stderr, want) {
+		t.Errorf("--check: exit %d, stderr %q, want 0 and %q", code, stderr, want)
+	}
+}

@@ -54,27 +54,29 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	return nil
 }
 
-// configureAndStop starts three instances, changes their greeting, and stops them. It returns the
-// configuration of the last instance.
+// configureAndStop starts the members of three instances, changes their greeting, and stops them.
+// It returns the configuration of the last instance.
 func configureAndStop(ctx context.Context, dir string) (cfg coord.Config, err error) {
-	var instances []*service
+	var nodes []*coord.Node
 	defer func() {
-		for _, s := range instances {
-			err = errors.Join(err, s.Close())
+		for _, node := range nodes {
+			err = errors.Join(err, node.Close())
 		}
 	}()
+	// A deployment binds fixed ports, and lists all three addresses on every member.
+	var join []string
 	for _, name := range []string{"one", "two", "three"} {
-		cfg = coord.Config{Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0"}
-		cfg.Join = []string{cfg.Bind} // a member without Join accepts no others
-		if len(instances) > 0 {
-			cfg.Join = []string{instances[0].node.Addr().String()}
+		cfg = coord.Config{
+			Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0", Join: join,
+			BootstrapExpect: 3,
 		}
-		s, err := startService(ctx, cfg)
+		node, err := coord.Open(ctx, cfg)
 		if err != nil {
 			return cfg, err
 		}
-		instances = append(instances, s)
+		nodes = append(nodes, node)
+		join = append(join, node.Addr().String())
 	}
-	_, err = instances[2].node.Put(ctx, settingsPath, []byte(`{"greeting": "good morning"}`))
+	_, err = nodes[2].Put(ctx, settingsPath, []byte(`{"greeting": "good morning"}`))
 	return cfg, err
 }

@@ -110,7 +110,7 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	inside, certified := insideTLS(stream), p.opts.Certificates != nil
 	// Accept agents without credentials if the cluster has no cluster key and does not require TLS,
 	// because it then trusts every peer.
-	keyless := len(p.opts.Keys) == 0 || p.opts.NoMembers
+	keyless := len(p.opts.Keys) == 0
 	anybody := !inside && keyless && (!certified || p.opts.Mixed) && first != agentToken
 	var reason string
 	switch {

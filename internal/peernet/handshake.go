@@ -27,6 +27,9 @@ import (
 // A listener that has certificates ends its nonce with takesTLS or wantsTLS. A dialer that also has
 // certificates then reconnects with TLS. The proof covers the nonce, so an attacker cannot remove
 // the marker to force a downgrade.
+//
+// A listener that has Options.NoMembers but no key ends its nonce with noMembers. No dialer can
+// verify that marker, so it only selects the error of a handshake that has failed.
 const (
 	keyedStream      Protocol = 'K' // sent instead of the protocol byte
 	handshakeVersion byte     = 1
@@ -38,6 +41,8 @@ const (
 	noTLS    = ""
 	takesTLS = "strata takes TLS" // TLS is optional; 16 bytes of the nonce stay random
 	wantsTLS = "strata wants TLS" // TLS is required
+
+	noMembers = "strata is single"
 )
 
 // ErrKey indicates that the two sides of a stream have no cluster key in common.
@@ -62,7 +67,7 @@ func proof(key []byte, side string, hello, nonce []byte) []byte {
 
 // prove performs the dialer's side of the cluster key handshake on a new stream. It returns ErrKey
 // if no key matches, errTakesTLS if both sides have certificates, ErrCertificate if the listener
-// requires a certificate that the dialer lacks, or an I/O error.
+// requires a certificate that the dialer lacks, ErrNoMembers, or an I/O error.
 func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	hello := []byte{byte(keyedStream), handshakeVersion, byte(proto), helloSize - 1: 0}
 	rand.Read(hello[3:]) // never fails
@@ -89,6 +94,9 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 			_, err := rw.Write(proof(key, "dialer", hello, nonce))
 			return err
 		}
+	}
+	if proto != Agents && bytes.HasSuffix(nonce, []byte(noMembers)) {
+		return ErrNoMembers
 	}
 	return ErrKey
 }

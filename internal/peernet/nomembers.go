@@ -2,6 +2,7 @@ package peernet
 
 import (
 	"bufio"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -10,15 +11,30 @@ import (
 // maxGreeting limits the bytes that are read from a refused member.
 const maxGreeting = 64 << 10
 
-// ErrNoMembers is the reason for a refusal under Options.NoMembers. The dialer receives it as the
-// text of a RemoteError.
-var ErrNoMembers = errors.New("the cluster's only member accepts no other member: start all members with the same --key-file; or, to trust every user of the host, restart that member with its own address in --join, and without --trust-loopback=false (in Go: Config.KeyFile, or Config.Join without Config.Standalone)")
+// ErrNoMembers is the reason for a refusal under Options.NoMembers. The dialer receives it from the
+// key handshake, or as the text of a RemoteError.
+var ErrNoMembers = errors.New("the cluster's only member accepts no other member: restart it with the addresses of all members in --join, and use --key-file unless you trust every user of its host (in Go: Config.Join and Config.KeyFile, without Config.Standalone)")
 
-// refuseMember returns ErrNoMembers. If the stream carries the calls with which a member without a
-// key starts to join, refuseMember also responds to the first call with that error. A member with a
-// key has already received ErrKey, which names its remedy.
-func refuseMember(c net.Conn, first Protocol) error {
-	if first != Hello {
+// admitNoMember is admit under Options.NoMembers. The only stream that it accepts is that of an
+// agent with the cluster key.
+func (p *Port) admitNoMember(stream net.Conn, proto Protocol) (_ Protocol, err error) {
+	switch {
+	case proto.betweenMembers(), proto == identified:
+	case proto == keyedStream && len(p.opts.Keys) == 0:
+		// No dialer has this key, so the handshake only delivers the reason for its failure.
+		_, _ = verify(stream, Keys{[]byte(rand.Text())}, noMembers)
+	default:
+		if proto, err = p.admit(stream, proto); err != nil || proto == Agents {
+			return proto, err
+		}
+	}
+	return 0, refuseMember(stream, proto)
+}
+
+// refuseMember returns ErrNoMembers. If the stream carries the calls with which a member starts to
+// join, refuseMember also responds to the first call with that error.
+func refuseMember(c net.Conn, proto Protocol) error {
+	if proto != Hello {
 		return ErrNoMembers
 	}
 	if f, err := readFrame(bufio.NewReader(io.LimitReader(c, maxGreeting))); err == nil {

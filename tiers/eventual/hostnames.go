@@ -18,15 +18,31 @@ const hostNamesFile = "hostnames.json"
 // loadHostNames reads hostNamesFile into savedHostNames. The names are only hints, so an unreadable
 // file does not prevent a start.
 func (g *gossip) loadHostNames() {
-	path := filepath.Join(g.t.cfg.Dir, hostNamesFile)
-	b, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(b, &g.savedHostNames)
-	}
+	var err error
+	g.savedHostNames, err = readHostNames(g.t.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		g.t.log.Warn("ignoring the saved host names of the members, which gossip will provide again",
-			"file", path, "err", err)
+			"file", filepath.Join(g.t.cfg.Dir, hostNamesFile), "err", err)
 	}
+}
+
+func readHostNames(dir string) (names map[string]string, err error) {
+	b, err := os.ReadFile(filepath.Join(dir, hostNamesFile))
+	if err == nil {
+		err = json.Unmarshal(b, &names)
+	}
+	return names, err
+}
+
+// SavedAdvertised returns the addresses that the members last advertised, by member name, as saved
+// in dir. It omits members that had announced their shutdown, and ignores unreadable files.
+func SavedAdvertised(dir string) map[string]string {
+	addrs, _ := readMembers(dir)
+	names, _ := readHostNames(dir)
+	advertised := make(map[string]string)
+	maps.Copy(advertised, addrs)
+	maps.Copy(advertised, names)
+	return advertised
 }
 
 // saveHostNames writes hostNamesFile if the names have changed.

@@ -39,6 +39,16 @@ func openStores(c *Config, network peernet.Network) (*Stores, error) {
 	}, nil
 }
 
+// StoredServers returns the members in the latest Raft configuration in dir, or nil if there is
+// none. It neither locks nor modifies dir, so a member may be running in it.
+func StoredServers(dir string) ([]Server, error) {
+	c, err := storage.LatestConfiguration(dir)
+	if err != nil {
+		return nil, fmt.Errorf("strong: read the members in %s: %w", dir, err)
+	}
+	return serversOf(c), nil
+}
+
 // corruptRemedy is the advice appended to ErrCorrupt errors.
 const corruptRemedy = "put back any files that were moved; otherwise, if the other members have a quorum, move the directory aside and start this member with an empty data directory and --join (see docs/membership.md); if the quorum is permanently lost, run strata recover to salvage the intact data"
 

@@ -87,5 +87,5 @@ func (g *Greeter) reportSplit(p peernet.Peer) {
 }
 
 func splitRemedy(name string) string {
-	return fmt.Sprintf("if %q lost its disk and bootstrapped a second cluster, save any writes made there, then restart it with an empty data directory and --join", name)
+	return fmt.Sprintf("if %q lost its disk and bootstrapped a second cluster, save any writes made there, then restart it with an empty data directory and all members in --join", name)
 }

@@ -79,7 +79,9 @@ func (d *deployment) memberCommand(n *node) []string {
 	member := launch.Member{Name: n.name, Dir: n.dir, Bind: n.host.Addr() + peerPort}
 	argv := slices.Concat([]string{d.release(n).strata},
 		member.Args("--heartbeat", heartbeat.String()), d.listenerFlags(n))
-	if !n.standalone.Load() {
+	if n.standalone.Load() {
+		argv = append(argv, "--join", member.Bind)
+	} else {
 		argv = append(argv, "--join", strings.Join(d.join, ","),
 			"--bootstrap-expect", fmt.Sprint(d.size))
 	}

@@ -78,7 +78,7 @@ func wipeVoter(x *nemesis) {
 }
 
 // wipeFounder restarts a member with an empty disk and the flags of a cluster's first member, which
-// has no --join. The operator corrects the flags later.
+// lists only itself in --join. The operator corrects the flags later.
 func wipeFounder(x *nemesis) {
 	n := x.voters[0]
 	restart := x.kill(n)

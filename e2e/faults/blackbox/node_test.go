@@ -26,7 +26,7 @@ type node struct {
 	targets  []*node              // the servers or agents of a ZooKeeper client
 
 	previous   atomic.Bool // run the previous release
-	standalone atomic.Bool // run without --join
+	standalone atomic.Bool // list only its own address in --join
 
 	mu      sync.Mutex
 	process *execution

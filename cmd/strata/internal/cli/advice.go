@@ -92,3 +92,6 @@ func StartHint(name, dir, bind string) string {
 	return fmt.Sprintf("start it%s: strata serve --name %s --data-dir %s --bind %s\n",
 		as, api.ShellWord(name), api.ShellWord(filepath.ToSlash(dir)), api.ShellWord(bind))
 }
+
+// JoinHint completes StartHint, whose command starts a member that accepts no other member.
+const JoinHint = "to let other members join it, add --join with the addresses of all members\n"

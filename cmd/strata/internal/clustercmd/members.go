@@ -29,7 +29,8 @@ STATE is alive, dead (declared unreachable), stopped (shut down cleanly; "left" 
 unknown. A dead or stopped member still belongs to the cluster, and can be restarted.
 "(quarantined)" marks a member whose replica differs from the majority: see "strata verify".
 
-To add a member, start it with --join. To replace a member that has lost its disk, restart it with
+To add a member, start it with all members in --join. If the cluster's only member has no --join,
+first restart it with the same list. To replace a member that has lost its disk, restart it with
 --join and an empty data directory. The subcommands remove members and change which ones vote.`,
 		Example: `  strata members
   strata members remove three      # after a permanent failure

@@ -26,8 +26,8 @@ disks are permanently lost. The command also repairs a single-member cluster tha
 because files are corrupt or missing.
 
 Stop all survivors and inspect each with --dry-run. Recover the one whose last log entry has the
-highest term, using the highest index to break ties. It becomes a single-member cluster: start it as
-before. All other members, including other survivors, must join it with empty data directories.
+highest term, using the highest index to break ties. It becomes a single-member cluster: start it with
+all members in --join. The others, including other survivors, must join it with empty directories.
 Never restart the lost members with their old directories, because their logs cannot be merged.
 If the command is interrupted, repeat it on the same directory.
 
@@ -101,7 +101,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 				result["recovered_zxid"], result["kept"] = zxid.String(), done.Kept
 				return cli.PrintJSONLine(cmd.OutOrStdout(), result)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is now a single-member cluster, continuing from zxid %v\nstart it as before; all other members must join with empty data directories\nthe previous data is in %s: delete it after you have verified the cluster\n", r.Member,
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is now a single-member cluster, continuing from zxid %v\nstart it as before; all other members must join with empty data directories, and every member needs all their addresses in --join\nthe previous data is in %s: delete it after you have verified the cluster\n", r.Member,
 				zxid, done.Kept)
 			return err
 		},

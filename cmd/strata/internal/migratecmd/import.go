@@ -34,7 +34,8 @@ func NewImport() *cobra.Command {
 		Use:   "import",
 		Short: "Create a data directory from a ZooKeeper server's files",
 		Long: `Create the data directory of a new single-member cluster from the snapshots and
-transaction logs of a stopped ZooKeeper server, version 3.4 to 3.9. Other members can then join it.
+transaction logs of a stopped ZooKeeper server, version 3.4 to 3.9. Other members can join it if
+you start it with all members in --join.
 
 The import preserves znodes, Stat fields, ACLs, sequence counters and sessions, and routes all paths
 to the strong tier. It never changes the source. It refuses files that are corrupt, incomplete or in
@@ -179,7 +180,7 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	return cli.PrintText(cmd.OutOrStdout(),
-		"imported "+summary+cli.StartHint(s.name, s.dataDir, s.bind))
+		"imported "+summary+cli.StartHint(s.name, s.dataDir, s.bind)+cli.JoinHint)
 }
 
 // admitTimeouts widens the cluster's range of session timeouts, so that every imported session

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -88,7 +89,21 @@ func (s *Member) loadFiles(log *slog.Logger) error {
 	if err := coord.CheckTLS(s.memberTLS); err != nil {
 		errs.Add(ExplainMemberError(err, s))
 	}
+	errs.Add(s.checkJoin(log))
 	return errs.Err()
+}
+
+// checkJoin verifies that --join suits the members in the data directory. Any other failure is only
+// a warning, because the caller may lack the member's permission to read that directory.
+func (s *Member) checkJoin(log *slog.Logger) error {
+	c := s.NodeConfig(nil)
+	c.Logger = log
+	err := coord.CheckJoin(c)
+	if err == nil || errors.Is(err, coord.ErrJoinRequired) {
+		return err
+	}
+	log.Warn("failed to check whether this member needs --join: repeat the check as the owner of --data-dir", "err", err)
+	return nil
 }
 
 // checkAgentCA validates an agent's --member-tls-ca, which may be empty.
@@ -114,7 +129,8 @@ func (s *Common) printNotes(stderr io.Writer, path string) {
 }
 
 // Check implements "strata serve --check". It prints the effective settings as a configuration
-// file, or one line per validation error. It opens neither ports nor the data directory.
+// file, or one line per validation error. It opens no port, and neither locks nor modifies the
+// data directory.
 func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	var errs confparse.Errors
 	if _, err := s.Read(flags); err != nil {

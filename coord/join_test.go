@@ -1,0 +1,233 @@
+package coord
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/peernet"
+)
+
+const secondAddr = "10.0.0.2:7400"
+
+// credentialSettings lists the ways in which a member authenticates or trusts its peers.
+var credentialSettings = []string{
+	"none", "insecure", "key", "TLS", "optional TLS", "key and TLS", "key and optional TLS",
+}
+
+// newCredentials returns a Config that has only the named element of credentialSettings.
+func newCredentials(t *testing.T, setting string) (cfg Config) {
+	t.Helper()
+	cfg.InsecureMembers = setting == "insecure"
+	if strings.Contains(setting, "key") {
+		cfg.KeyFile = keyFile(t, NewKey())
+	}
+	if strings.Contains(setting, "TLS") {
+		cfg.TLS = tlsFiles(t, newCA(t), certs.Holder{Name: "strata", Member: true}, year/2)
+		cfg.TLS.Optional = strings.Contains(setting, "optional")
+	}
+	return cfg
+}
+
+// memberAt returns credentials, completed for a member at addr with exactly the given Join.
+func (w *testNetwork) memberAt(credentials Config, name, addr string, join ...string) Config {
+	cfg := credentials
+	cfg.Name, cfg.Dir, cfg.Bind, cfg.Join = name, w.t.TempDir(), addr, join
+	cfg.Network = w.net.Host(strings.TrimSuffix(addr, ":7400"))
+	return cfg
+}
+
+// growToTwoVoters starts the member "one" with the given Join, and adds the voter "two". It returns
+// both, and the configuration of the first.
+func (w *testNetwork) growToTwoVoters(join ...string) (one, two *Node, cfg Config) {
+	w.t.Helper()
+	credentials := newCredentials(w.t, "key")
+	cfg = w.memberAt(credentials, "one", loneAddr)
+	one = openNode(w.t, cfg)
+	ready(w.t, one)
+	failOnError(w.t, one.Close())
+
+	cfg.Join = join
+	one = openNode(w.t, cfg)
+	two = openNode(w.t, w.memberAt(credentials, "two", secondAddr, loneAddr, secondAddr))
+	until(w.t, "both members vote", func() bool { return len(votersOf(one)) == 2 })
+	ready(w.t, one, two)
+	return one, two, cfg
+}
+
+func awaitRefusal(t *testing.T, joiner *Node) {
+	t.Helper()
+	until(t, "the refused member names --join", func() bool {
+		return strings.Contains(fmt.Sprint(joiner.Status().Notices), peernet.ErrNoMembers.Error())
+	})
+}
+
+func expectJoinRequired(t *testing.T, call string, err error, join string) {
+	t.Helper()
+	if !errors.Is(err, ErrJoinRequired) || !strings.Contains(err.Error(), "--join "+join+" ") {
+		t.Errorf("%s = %v, want ErrJoinRequired with --join %s", call, err, join)
+	}
+}
+
+func TestVoterWithoutJoinRefusesMembersWhateverItsCredentials(t *testing.T) {
+	t.Parallel()
+	for _, setting := range credentialSettings {
+		t.Run(setting, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				credentials, all := newCredentials(t, setting), []string{loneAddr, secondAddr}
+				cfg := w.memberAt(credentials, "one", loneAddr)
+				one := openNode(t, cfg)
+				ready(t, one)
+				two := openNode(t, w.memberAt(credentials, "two", secondAddr, all...))
+				awaitRefusal(t, two)
+				w.expectRoster(one, "one")
+
+				failOnError(t, one.Close())
+				cfg.Join = all
+				one = openNode(t, cfg)
+				ready(t, one, two)
+
+				failOnError(t, one.Close())
+				cfg.Join = nil
+				expectJoinRequired(t, "Open", second(Open(t.Context(), cfg)), strings.Join(all, ","))
+			})
+		})
+	}
+}
+
+func TestVoterWithoutJoinExplainsRefusalToMemberWithOtherCredentials(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ voter, joiner string }{{"none", "key"}, {"key", "none"}} {
+		t.Run(c.voter+" refuses "+c.joiner, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				ready(t, openNode(t, w.memberAt(newCredentials(t, c.voter), "one", loneAddr)))
+				joiner := w.memberAt(newCredentials(t, c.joiner), "two", secondAddr, loneAddr)
+				awaitRefusal(t, openNode(t, joiner))
+			})
+		})
+	}
+}
+
+func TestEmptiedFirstMemberWaitsForItsCluster(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		one, two, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+		failOnError(t, errors.Join(one.Abort(), two.Abort()))
+		cfg.Dir = t.TempDir()
+		one = openNode(t, cfg)
+		time.Sleep(time.Minute)
+		if voters := votersOf(one); len(voters) > 0 {
+			t.Errorf("voters of the emptied member = %v, want no cluster", voters)
+		}
+	})
+}
+
+func TestCheckJoinFollowsRaftConfiguration(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		failOnError(t, CheckJoin(w.loneConfig()))
+		one, two, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+		failOnError(t, CheckJoin(cfg))
+		cfg.Join = nil
+		expectJoinRequired(t, "CheckJoin of a running member", CheckJoin(cfg), loneAddr+","+secondAddr)
+
+		// Gossip does not save a member that has announced its shutdown.
+		failOnError(t, errors.Join(two.Close(), one.Close()))
+		expectJoinRequired(t, "CheckJoin of a stopped cluster", CheckJoin(cfg), loneAddr+","+secondAddr)
+	})
+}
+
+func TestVoterNeedsNoJoinOnceOtherMembersAreGone(t *testing.T) {
+	t.Parallel()
+	for name, shrink := range map[string]func(t *testing.T, one, two *Node, dir string){
+		"removal": func(t *testing.T, one, two *Node, _ string) {
+			failOnError(t, two.Leave(t.Context(), false))
+			failOnError(t, errors.Join(two.Close(), one.Close()))
+		},
+		"recovery": func(t *testing.T, one, two *Node, dir string) {
+			failOnError(t, errors.Join(two.Abort(), one.Close()))
+			_, _, err := RecoverDir(dir, RecoverOptions{})
+			failOnError(t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				one, two, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+				shrink(t, one, two, cfg.Dir)
+				cfg.Join = nil
+				failOnError(t, CheckJoin(cfg))
+				one = openNode(t, cfg)
+				ready(t, one)
+
+				two = openNode(t, w.memberAt(Config{KeyFile: cfg.KeyFile}, "two", secondAddr, loneAddr))
+				awaitRefusal(t, two)
+				time.Sleep(membership.NoticeTTL)
+				if notices := one.Status().Notices; len(notices) > 0 {
+					t.Errorf("notices = %q, want none about the previous member", notices)
+				}
+
+				failOnError(t, one.Close())
+				cfg.Join = []string{loneAddr, secondAddr}
+				ready(t, openNode(t, cfg), two)
+			})
+		})
+	}
+}
+
+func TestJoinRequiredNamesCurrentAddresses(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		one, two, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+		moved := w.memberAt(Config{KeyFile: cfg.KeyFile}, "two", "10.0.0.9:7400", loneAddr)
+		moved.Dir, moved.Advertise = two.member().cfg.Dir, "two:7400"
+		w.net.SetName("two", "10.0.0.9")
+		failOnError(t, two.Close())
+		ready(t, openNode(t, moved))
+		time.Sleep(time.Minute)
+		failOnError(t, one.Close())
+		cfg.Join = nil
+		expectJoinRequired(t, "CheckJoin", CheckJoin(cfg), loneAddr+",two:7400")
+	})
+}
+
+func TestVoterThatJoinsOnlyItselfReportsTheRisk(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		join          []string
+		notice, check bool // CheckJoin resolves no names
+	}{
+		"own address":        {[]string{loneAddr}, true, true},
+		"own name":           {[]string{"self:7400"}, true, false},
+		"name of both":       {[]string{"both:7400"}, false, false},
+		"list of all voters": {[]string{loneAddr, secondAddr}, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				w.net.SetName("self", "10.0.0.1")
+				w.net.SetName("both", "10.0.0.1", "10.0.0.2")
+				one, two, cfg := w.growToTwoVoters(c.join...)
+				time.Sleep(2 * ownJoinInterval)
+				notices := fmt.Sprint(one.Status().Notices)
+				if got := strings.Contains(notices, "--join "+loneAddr+","+secondAddr); got != c.notice {
+					t.Errorf("notices = %s, want one with the --join to set: %t", notices, c.notice)
+				}
+				var log logBuffer
+				cfg.Logger = log.logger()
+				failOnError(t, CheckJoin(cfg))
+				if got := log.lines(ownJoinWarning) > 0; got != c.check {
+					t.Errorf("CheckJoin logs a warning = %t, want %t", got, c.check)
+				}
+
+				failOnError(t, two.Leave(t.Context(), false))
+				time.Sleep(2 * ownJoinInterval)
+				if notices := fmt.Sprint(one.Status().Notices); strings.Contains(notices, ownJoinWarning) {
+					t.Errorf("notices of the only voter = %s, want none about --join", notices)
+				}
+			})
+		})
+	}
+}
