@@ -84,10 +84,43 @@ func TestUnfinalizedMigrationSuspendsNoVoter(t *testing.T) {
 func TestLeaderWithBootstrapExpectChangesEvenVoters(t *testing.T) {
 	longtest.Slow(t)
 	withFourVoters(t, func(_ *testing.T, c *podCluster) {
-		for _, step := range []struct{ bootstrapExpect, voters int }{{4, 4}, {0, 4}, {3, 3}, {1, 3}} {
+		for _, step := range []struct{ bootstrapExpect, voters int }{{3, 3}, {4, 4}, {0, 4}, {3, 4}} {
 			c.restartAll(step.bootstrapExpect)
 			c.expectVotersWithoutFollower(step.voters)
 		}
+	})
+}
+
+// expectEvenVoters lets the leader compare its settings, and checks the status of the named members.
+func (c *podCluster) expectEvenVoters(step string, want bool, names ...string) {
+	c.t.Helper()
+	time.Sleep(15 * time.Second)
+	for _, name := range names {
+		if got := c.node(name).Status().EvenVoters; got != want {
+			c.t.Errorf("%s: EvenVoters of %s = %t, want %t", step, name, got, want)
+		}
+	}
+}
+
+func TestOddLeaderKeepsEvenVotersUntilNumberOfVotersIsOdd(t *testing.T) {
+	withPods(t, 4, func(t *testing.T, c *podCluster) {
+		c.restartAll(3)
+		c.expectEvenVoters("restart", true, c.names...)
+
+		last := c.followers()[0]
+		others := c.others(last)
+		c.Stop(last)
+		c.Wipe(last)
+		c.awaitRecovery()
+		c.expectEvenVoters("replaced disk", true, c.names...)
+
+		failOnError(t, c.node(last).PrepareStopWith(t.Context(), StopOptions{Demote: true}))
+		c.Stop(last)
+		c.expectVoters(c.Leader(), 3)
+		c.expectEvenVoters("planned stop", true, others...)
+
+		failOnError(t, c.node(others[0]).ChangeMember(t.Context(), last, RemoveMember, false))
+		c.expectEvenVoters("removal", false, others...)
 	})
 }
 

@@ -57,6 +57,9 @@ type Status struct {
 	// Demoted names the members that have no vote until they run and have caught up, usually
 	// because of a planned stop, or because an even number of voters included one that was down.
 	Demoted []string `json:"demoted,omitempty"`
+	// EvenVoters is true if the cluster has stored an even Config.BootstrapExpect, so that no leader
+	// suspends the vote of a voter that is down.
+	EvenVoters bool `json:"even_voters"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.
@@ -203,6 +206,9 @@ func (m *member) status() Status {
 	s.Slow, s.LeaderRoundTrip, s.Overloaded = r.Slow, r.RoundTrip, m.cfg.turns.Overloaded()
 	s.RoundTrips, s.QuorumRoundTrip = r.RoundTrips, r.QuorumRoundTrip
 	s.StopDelay, s.Demoted = m.stopGuard.Delay(), m.demoted()
+	if even := m.agreement.Current().EvenVoters; even != nil {
+		s.EvenVoters = *even
+	}
 	s.Unfinished = m.procedures(r.Restoring)
 	if err := m.port.Certificates().ReloadErr(); err != nil {
 		s.Unfinished = append(s.Unfinished, err.Error())

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/textfile"
 )
 
@@ -170,6 +172,10 @@ func TestCheckFlagReportsMissingJoinOfRunningMember(t *testing.T) {
 	dir := t.TempDir()
 	one := startMember(t, "one", dir, joinable)
 	two := startMember(t, "two", t.TempDir(), "--join", one.addrs["members"])
+	polltest.Until(t, "two is a voter", 20*time.Millisecond, time.Minute, func() bool {
+		_, out, _ := runStrata("members", "--admin", one.addrs["admin"])
+		return strings.Count(out, "voter") == 2
+	})
 	all := one.addrs["members"] + "," + two.addrs["members"]
 	for name, c := range map[string]struct {
 		flags  []string

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
@@ -61,4 +64,15 @@ func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
 	if !strings.Contains(stderr, "cluster of member one") {
 		t.Errorf("members remove: stderr = %q, want it to name the cluster", stderr)
 	}
+}
+
+func TestStatusCommandShowsStoredEvenBootstrapExpect(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	startMember(t, "one", dir).stop()
+	m := startMember(t, "one", dir, "--join", "127.0.0.1:1", "--bootstrap-expect", "2")
+	polltest.Until(t, "the status shows the value", 20*time.Millisecond, time.Minute, func() bool {
+		_, out, _ := runStrata("status", "--admin", m.addrs["admin"])
+		return strings.Contains(out, "--bootstrap-expect is even")
+	})
 }

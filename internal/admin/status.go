@@ -66,6 +66,9 @@ type Status struct {
 	Demoted []string `json:"demoted,omitempty"`
 	// Suspended names the demoted members that are down.
 	Suspended []string `json:"suspended,omitempty"`
+	// EvenVoters is true if the cluster has stored an even --bootstrap-expect, so that no leader
+	// suspends the vote of a voter that is down. It is false on agents.
+	EvenVoters bool `json:"even_voters"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.

@@ -197,6 +197,24 @@ func (r *Roster) Demoted() (names []string) {
 	return names
 }
 
+// HasOddVoters reports whether the number of voters is odd and final. It is not final while a member
+// may receive a vote without an operator's action, as after a planned stop or the loss of its disk.
+func (r *Roster) HasOddVoters() bool { return hasOddVoters(r.Members(), r.raft.Registered()) }
+
+func hasOddVoters(members []Peer, registered []strong.Registered) bool {
+	voters := 0
+	for _, m := range members {
+		switch {
+		case m.Role == string(Voter):
+			voters++
+		case RankOf(registered, m) != strong.RankOwn:
+		case m.WantedRole == Voter, m.WantedRole == "" && m.Role != "":
+			return false
+		}
+	}
+	return voters%2 != 0
+}
+
 // seatOf returns a member's entry in the Raft configuration, or builds one from gossip.
 func (r *Roster) seatOf(name string) Seat {
 	for _, x := range r.Seats() {

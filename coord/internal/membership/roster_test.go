@@ -25,3 +25,29 @@ func TestNumberOfFindsMemberByNameAndIdentity(t *testing.T) {
 		}
 	}
 }
+
+func TestNumberOfVotersIsOddOnlyIfNoMemberAwaitsItsVote(t *testing.T) {
+	for name, c := range map[string]struct {
+		role, wanted Role // of a member beside three voters
+		rank         strong.Rank
+		want         bool
+	}{
+		"voter":                   {Voter, Voter, strong.RankOwn, false},
+		"replica":                 {Replica, Replica, strong.RankOwn, true},
+		"voter that is joining":   {"", Voter, strong.RankOwn, false},
+		"voter without its vote":  {Replica, Voter, strong.RankOwn, false},
+		"non-voter of any role":   {Replica, "", strong.RankOwn, false},
+		"address saved by gossip": {"", "", strong.RankOwn, true},
+		"demoted by the operator": {Replica, Voter, strong.RankReplica, true},
+		"removed":                 {"", Voter, strong.RankRemoved, true},
+	} {
+		members := []Peer{{Member: Member{Name: "x", Role: string(c.role)}, WantedRole: c.wanted}}
+		for range 3 {
+			members = append(members, Peer{Member: Member{Role: string(Voter)}})
+		}
+		registered := []strong.Registered{{Number: 1, Name: "x", Rank: c.rank}}
+		if got := hasOddVoters(members, registered); got != c.want {
+			t.Errorf("%s: hasOddVoters = %t, want %t", name, got, c.want)
+		}
+	}
+}

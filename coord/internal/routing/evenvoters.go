@@ -7,6 +7,8 @@ import "cmp"
 // BootstrapExpect. Settings.EvenVoters therefore stores that choice:
 //
 //   - The founding leader commits it, and so does each leader whose BootstrapExpect is above 1.
+//   - An odd BootstrapExpect replaces an even value only while the number of voters is odd, because
+//     the flag is often left over from a smaller cluster.
 //   - Release 0.11.0 drops it from its commits. A member therefore keeps the last value that it has
 //     seen, and any other leader commits that again.
 //   - A cluster of 0.11.0 has no value until such a leader is elected. Meanwhile, members learn of an
@@ -37,7 +39,11 @@ func (a *Agreement) learnEvenVoters(x *offer) {
 
 // evenVoters returns the Settings.EvenVoters that this member commits with the given revision.
 func (r *Rerouter) evenVoters(revision uint64) *bool {
-	even := cmp.Or(r.agreement.ownEvenVoters(), r.agreement.Current().EvenVoters)
+	stored := r.agreement.Current().EvenVoters
+	even := cmp.Or(r.agreement.ownEvenVoters(), stored)
+	if isTrue(stored) && !isTrue(even) && !r.hasOddVoters() {
+		return stored
+	}
 	if even == nil && revision == 1 {
 		return new(false)
 	}

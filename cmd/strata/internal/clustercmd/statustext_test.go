@@ -42,3 +42,21 @@ func TestStatusAdvisesReadonlyRoutesOnlyForDistantMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsStoredBootstrapExpect(t *testing.T) {
+	for name, test := range map[string]struct {
+		storedEven bool
+		voters     int
+		want       string
+	}{
+		"two regions":        {true, 4, "--bootstrap-expect is even"},
+		"one voter demoted":  {true, 3, "--bootstrap-expect is even"},
+		"grown from three":   {false, 4, "--bootstrap-expect is odd"},
+		"three as initially": {false, 3, ""},
+	} {
+		got := healthLines(&admin.Status{EvenVoters: test.storedEven, Quorum: &admin.Quorum{Voters: test.voters}})
+		if !strings.Contains(got, test.want) || strings.Contains(got, "--bootstrap-expect") != (test.want != "") {
+			t.Errorf("%s: status = %q, want %q about --bootstrap-expect", name, got, test.want)
+		}
+	}
+}
