@@ -94,7 +94,7 @@ var ErrNotMember = ctxerr.NewResult("this node is not a member of the cluster: s
 // those of service discovery. It fails if cfg is invalid or the address
 // is in use, or with [ErrForeignDir], [ErrZooKeeperData], [ErrCorruptDir], [ErrLostState],
 // [ErrDirInUse], [ErrOtherName], [ErrLeft], [ErrNameTaken], [ErrOldProgram], [ErrNoTier],
-// [ErrKeyFile], [ErrNoKey] or [ErrCertificateFile].
+// [ErrJoinRequired], [ErrKeyFile], [ErrNoKey] or [ErrCertificateFile].
 //
 // For an agent, Open returns immediately and connects in the background. It fails if cfg is
 // invalid, or with [ErrKeyFile] or [ErrCertificateFile].
