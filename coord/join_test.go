@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 )
@@ -160,12 +159,14 @@ func TestVoterNeedsNoJoinOnceOtherMembersAreGone(t *testing.T) {
 				shrink(t, one, two, cfg.Dir)
 				cfg.Join = nil
 				failOnError(t, CheckJoin(cfg))
+				renamed := cfg
+				renamed.Name = "other"
+				failOnError(t, CheckJoin(renamed))
 				one = openNode(t, cfg)
 				ready(t, one)
 
 				two = openNode(t, w.memberAt(Config{KeyFile: cfg.KeyFile}, "two", secondAddr, loneAddr))
 				awaitRefusal(t, two)
-				time.Sleep(membership.NoticeTTL)
 				if notices := one.Status().Notices; len(notices) > 0 {
 					t.Errorf("notices = %q, want none about the previous member", notices)
 				}
@@ -230,4 +231,21 @@ func TestVoterThatJoinsOnlyItselfReportsTheRisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVoterThatExpectsSeveralVotersNeedsNoOtherJoinAddress(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		first := w.startVoters(2)[0]
+		time.Sleep(2 * ownJoinInterval)
+		if notices := first.Status().Notices; len(notices) > 0 {
+			t.Errorf("notices = %q, want none", notices)
+		}
+		var log logBuffer
+		cfg := first.member().cfg
+		cfg.Logger = log.logger()
+		if err := CheckJoin(cfg); err != nil || log.lines(ownJoinWarning) > 0 {
+			t.Errorf("CheckJoin = %v with %d warnings, want neither", err, log.lines(ownJoinWarning))
+		}
+	})
 }

@@ -79,6 +79,9 @@ func TestCredentialsOfLoneMemberDecideOnAgents(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				cfg := w.memberAt(newCredentials(t, setting), "one", loneAddr)
 				one := openNode(t, cfg)
+				if got := one.member().IsPrivate(); got != (setting == "none") {
+					t.Errorf("IsPrivate() = %t, want true only without credentials", got)
+				}
 				putValue(t, one, "/secret", "1")
 				putACL(t, one, "/secret", webOnly)
 				accessWith := func(keyFile string) string {
