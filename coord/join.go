@@ -44,9 +44,9 @@ func (c *Config) mayBootstrapAlone() bool {
 }
 
 // CheckJoin compares cfg.Join with the members that cfg.Dir lists, without starting a node. It
-// returns [ErrJoinRequired] if [Open] would, and another error if cfg is invalid or the directory is
-// unreadable. It logs a warning if Join has only the member's own address, although there are other
-// voters. It neither locks nor modifies the directory, so the member may be running.
+// returns [ErrJoinRequired] if [Open] would, and another error if cfg is invalid or the directory
+// is unreadable. It logs a warning if Join has only the member's own address, although there are
+// other voters. It neither locks nor modifies the directory, so the member may be running.
 func CheckJoin(cfg Config) error {
 	if err := cfg.complete(); err != nil {
 		return err

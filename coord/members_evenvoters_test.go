@@ -91,7 +91,7 @@ func TestLeaderWithBootstrapExpectChangesEvenVoters(t *testing.T) {
 	})
 }
 
-// expectEvenVoters lets the leader compare its settings, and checks the status of the named members.
+// expectEvenVoters lets the leader compare its settings, and checks the named members.
 func (c *podCluster) expectEvenVoters(step string, want bool, names ...string) {
 	c.t.Helper()
 	time.Sleep(15 * time.Second)

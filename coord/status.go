@@ -57,8 +57,8 @@ type Status struct {
 	// Demoted names the members that have no vote until they run and have caught up, usually
 	// because of a planned stop, or because an even number of voters included one that was down.
 	Demoted []string `json:"demoted,omitempty"`
-	// EvenVoters is true if the cluster has stored an even Config.BootstrapExpect, so that no leader
-	// suspends the vote of a voter that is down.
+	// EvenVoters is true if the cluster has stored an even Config.BootstrapExpect, so that no
+	// leader suspends the vote of a voter that is down.
 	EvenVoters bool `json:"even_voters"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,

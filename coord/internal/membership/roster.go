@@ -197,8 +197,8 @@ func (r *Roster) Demoted() (names []string) {
 	return names
 }
 
-// HasOddVoters reports whether the number of voters is odd and final. It is not final while a member
-// may receive a vote without an operator's action, as after a planned stop or the loss of its disk.
+// HasOddVoters reports whether the number of voters is odd and final. It is not final while a
+// member may receive a vote automatically, as after a planned stop or the loss of its disk.
 func (r *Roster) HasOddVoters() bool { return hasOddVoters(r.Members(), r.raft.Registered()) }
 
 func hasOddVoters(members []Peer, registered []strong.Registered) bool {
