@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -66,7 +66,7 @@ type localFeed struct {
 // a move has left behind. An idle feed has periodic batches.
 func (f *localFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	if !f.m.caughtUp() && f.m.table.Router.Contract(f.path).Linearizable {
-		ctx = savedstate.Withhold(ctx) // the strong tier's feeds serve both kinds of route
+		ctx = sideband.WithholdSavedState(ctx) // the strong tier's feeds serve both kinds of route
 	}
 	b, err := f.Feed.Next(ctx)
 	if err == nil && f.isRerouted() {

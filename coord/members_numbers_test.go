@@ -11,7 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/format/membernum"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/strong"
 )

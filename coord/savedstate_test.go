@@ -21,7 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
@@ -187,7 +187,7 @@ func TestSavedStateKeepsRulesOfOtherRoutes(t *testing.T) {
 		}
 
 		<-time.After(time.Minute)
-		_, _, err = node.Get(requestctx.ForClient(c.deadline()), "/bounded/a")
+		_, _, err = node.Get(sideband.ForClient(c.deadline()), "/bounded/a")
 		if stale, ok := errors.AsType[*tiers.StaleError](err); !ok || !stale.Known {
 			t.Errorf("Get() beyond max-staleness = %v, want a StaleError with the age", err)
 		}
@@ -264,7 +264,7 @@ func TestLongPollReceivesSavedStateOnlyIfNotAhead(t *testing.T) {
 				get := func(member int, query string) (status int, index string, body []byte) {
 					w := httptest.NewRecorder()
 					confighttp.New(confighttp.Config{Node: c.Node(member)}).ServeHTTP(w, httptest.NewRequestWithContext(
-						requestctx.ForClient(t.Context()), http.MethodGet, "/v1/config/"+route+query, nil))
+						sideband.ForClient(t.Context()), http.MethodGet, "/v1/config/"+route+query, nil))
 					if m := regexp.MustCompile(`"index": ?(\d+)`).FindSubmatch(w.Body.Bytes()); m != nil {
 						index = string(m[1])
 					}

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/internal/recipe/stage"
-	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"

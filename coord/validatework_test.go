@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -17,7 +17,7 @@ func lacksACLInheritance(ctx context.Context, node *coord.Node) bool {
 	if node == nil || node.ReadyErr() != nil || node.ReadOnly() || node.InheritsACLs() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(requestctx.ForClient(ctx), aclSurveyTimeout)
+	ctx, cancel := context.WithTimeout(sideband.ForClient(ctx), aclSurveyTimeout)
 	defer cancel()
 	root, err := tiers.As(tally.Below(node.Tier()), identity.Super()).Read(ctx,
 		tiers.Query{Path: "/", Want: tiers.WantACL})

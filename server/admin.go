@@ -22,7 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/traffic/trafficmetrics"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
@@ -353,6 +353,6 @@ func (s *Server) certificates(role string, cert, ca time.Time) []admin.Certifica
 // clients can try another member.
 func forClients(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.ServeHTTP(w, r.WithContext(requestctx.ForClient(r.Context())))
+		h.ServeHTTP(w, r.WithContext(sideband.ForClient(r.Context())))
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
@@ -41,7 +41,7 @@ func (f flawedCache) ReadsParts() bool                           { return tiers.
 func ignoreLeases(
 	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	if requestctx.IsForClient(ctx) {
+	if sideband.IsForClient(ctx) {
 		ctx = context.Background()
 	}
 	return cache.Tier.Follow(ctx, q, after)
@@ -54,7 +54,7 @@ func rewindForGoCallers(
 ) *tiers.Pending {
 	p := cache.Tier.Follow(ctx, q, after)
 	r, err, done := p.Result()
-	if !done || err != nil || requestctx.IsForClient(ctx) || q.Want != tiers.WantData {
+	if !done || err != nil || sideband.IsForClient(ctx) || q.Want != tiers.WantData {
 		return p
 	}
 	if first, _ := cache.firstResults.LoadOrStore(q.Path, r); r.View.Unchecked {

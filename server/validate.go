@@ -8,8 +8,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/text/confparse"
 	"github.com/strata-coord/strata/zkcompat"
 )
 

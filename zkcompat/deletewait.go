@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -56,7 +56,7 @@ func (o *output) finishValueReads() {
 			v.failed = v.failed || s.readsValueAt(func(path string) bool {
 				return !o.conn.srv.contract(path).ReplicatedZxids
 			})
-			a.Pipeline.Fail(writeorder.ErrGap)
+			a.Pipeline.Fail(sideband.ErrWriteGap)
 		}
 	}
 	if n == len(v.unsent) && cap(v.unsent) > keptSlots {

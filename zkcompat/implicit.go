@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -244,7 +244,7 @@ func (c *conn) rejectExisting(s *slot, path string) error {
 		s.answer(tiers.Receipt{}, tiers.ErrNodeExists)
 	})
 	if !exists.Load() { // the create may count as dropped, so no later write may be applied
-		c.lease.Load().Pipeline.Fail(writeorder.ErrGap)
+		c.lease.Load().Pipeline.Fail(sideband.ErrWriteGap)
 	}
 	return nil
 }

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/internal/manifest"
 )
 
 func TestReadOpcodesEncodeReplies(t *testing.T) {

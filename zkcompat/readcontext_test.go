@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// clientCountingTier counts the pipelined reads that are marked with requestctx.ForClient.
+// clientCountingTier counts the pipelined reads that are marked with sideband.ForClient.
 type clientCountingTier struct {
 	*memtier.Tier
 	forClient atomic.Int32
@@ -20,7 +20,7 @@ type clientCountingTier struct {
 func (x *clientCountingTier) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	if requestctx.IsForClient(ctx) {
+	if sideband.IsForClient(ctx) {
 		x.forClient.Add(1)
 	}
 	return x.Tier.Follow(ctx, q, after)
@@ -43,7 +43,7 @@ func TestEveryKindOfReadIsMarkedAsClientRequest(t *testing.T) {
 		tier.forClient.Store(0)
 		c.expectReply(send(), jute.CodeOK)
 		if tier.forClient.Load() == 0 {
-			t.Errorf("%s reached the tier without requestctx.ForClient, want that mark", name)
+			t.Errorf("%s reached the tier without sideband.ForClient, want that mark", name)
 		}
 	}
 }

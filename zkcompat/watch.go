@@ -3,7 +3,7 @@ package zkcompat
 import (
 	"errors"
 
-	"github.com/strata-coord/strata/internal/watchremoval"
+	"github.com/strata-coord/strata/internal/sideband"
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers"
@@ -148,7 +148,7 @@ func (c *conn) removeWatches(s *slot, path string, scope tiers.Scope) bool {
 	return found
 }
 
-var _ watchremoval.Marker = (*conn)(nil)
+var _ sideband.WatchRemovalMarker = (*conn)(nil)
 
 // MarkWatchRemoval records the position of a removal among the connection's events. If a watch
 // spans several trees, the first removal counts. Tiers call it with their locks held, so it must

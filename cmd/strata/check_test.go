@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // runCheck runs "strata serve --check" on a configuration file with the given text, and checks that

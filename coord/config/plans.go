@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -124,7 +124,7 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	p.mu.Unlock()
 	// The plan in a saved state may stage the value that has crashed this host, and its rollback
 	// could not arrive.
-	ctx, cancel := context.WithTimeout(savedstate.Withhold(ctx), planTimeout)
+	ctx, cancel := context.WithTimeout(sideband.WithholdSavedState(ctx), planTimeout)
 	defer cancel()
 	v, err := p.tier.Read(ctx, tiers.Query{Path: stage.PlanPath, Want: tiers.WantData,
 		Prefix: true})

@@ -15,7 +15,7 @@ import (
 	"github.com/caarlos0/env/v11"
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // variables holds environment variables or flags that override fields of a document, and the name

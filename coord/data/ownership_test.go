@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/recipe/servicedir"
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
@@ -58,7 +58,7 @@ func (n restartedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, err
 	if !tiers.AtOrBelow(q.Path, tiers.OwnPath) {
 		return n.Tier.Read(ctx, q)
 	}
-	pending := &savedstate.PendingError{Refusal: &tiers.StaleError{Path: q.Path}}
+	pending := &sideband.SavedStatePendingError{Refusal: &tiers.StaleError{Path: q.Path}}
 	if pending.Replaying = time.Now().Before(n.replayedAt); !pending.Replaying {
 		pending.Data = n.settings
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -68,7 +68,7 @@ func TestSessionLimitRejectsOnlyNewSessions(t *testing.T) {
 			t.Errorf("NewSession of another agent took %v and returned %v, want success within 1s",
 				took, err)
 		}
-		client, err := noisy.Sessions().Open(requestctx.ForClient(t.Context()), 10*time.Second,
+		client, err := noisy.Sessions().Open(sideband.ForClient(t.Context()), 10*time.Second,
 			func(error) {})
 		if err != nil {
 			t.Errorf("Open for a ZooKeeper client, which is limited separately: %v", err)

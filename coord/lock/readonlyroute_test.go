@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -14,10 +13,8 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -231,16 +228,5 @@ func TestCachedReadIsNotOlderThanRecipesRead(t *testing.T) {
 		if string(v.Data) != "new" || err != nil {
 			c.Errorf("read after Counter.Get = %q, %v; want the earlier write", v.Data, err)
 		}
-	})
-}
-
-func TestSurveyListsLocksOnReadonlyRoute(t *testing.T) {
-	withLaggingClient(t, 0, func(c laggingClients) {
-		held, err := lock.New(c.current, path).Acquire(c.ctx)
-		c.check(nil, err)
-		polltest.Until(c.T, "the lock is listed", replicaLag, 10*replicaLag, func() bool {
-			all, err := locksurvey.List(c.ctx, c.client.Tier(), slices.Values([]string{held.Path()}))
-			return err == nil && len(all) == 1 && all[0].Holders[0].Znode == held.Path()
-		})
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
@@ -165,7 +165,7 @@ func TestClientsOfServerAndCallersOfStoppedNodeDoNotWait(t *testing.T) {
 		stopped := make(chan struct{})
 		close(stopped)
 		for name, r := range requests {
-			if took, _ := sendAtStart(requestctx.ForClient(t.Context()), new(startingNode), r.send); took > 0 {
+			if took, _ := sendAtStart(sideband.ForClient(t.Context()), new(startingNode), r.send); took > 0 {
 				t.Errorf("%s for a server's client took %v, want no wait", name, took)
 			}
 			if took, _ := sendAtStart(t.Context(), &startingNode{stopped: stopped}, r.send); took > 0 {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/sys/reload"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // ErrFile indicates that a credential file is unreadable, invalid, or accessible to other users.

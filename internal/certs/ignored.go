@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 // This file reports the parts of a CA file that look like a certificate or a revocation, but have

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 // ErrEncryptedKey indicates a PEM private key that is protected by a passphrase.

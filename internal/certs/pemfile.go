@@ -8,7 +8,7 @@ import (
 	"os"
 	"regexp"
 
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // asciiRun matches text that cannot be part of a PEM file in UTF-16, which has a NUL byte for each

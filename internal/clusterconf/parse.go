@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // TierGuarantees describes the guarantees of the built-in tiers.

@@ -13,8 +13,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/lazyre"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/lazyre"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // Format identifies the syntax of a document.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 var (

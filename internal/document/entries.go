@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/strata-coord/strata/internal/lazyre"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/lazyre"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // maxAliasedNodes limits the number of values that the aliases of a file of entries stand for.

@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 type jsonParser struct {

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // Keys is an immutable list of cluster keys, each of 16, 24 or 32 bytes. The first is used for

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/format/membernum"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/format/membernum"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/format/membernum"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
 )

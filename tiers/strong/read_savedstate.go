@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
@@ -33,7 +33,7 @@ const savedTimeInterval = 10 * time.Second
 // later, the tree only advances, so the member keeps serving with the same savedTime.
 //
 // The member has still not caught up. Readiness, sessions, read-only mode and revertGuard depend
-// on freshness, which ignores the saved state. Package savedstate decides which readers see it.
+// on freshness, which ignores the saved state. Package sideband decides which readers see it.
 type savedState struct {
 	t         *Tier
 	committed uint64     // the applied index before the restart
@@ -83,7 +83,7 @@ func (s *savedState) run(ctx context.Context) {
 		usable := s.loaded != nil && t.applied.load() >= s.loaded.Index
 		if leaderless.tick(time.Now(), hasLeader || replaying) >= t.cfg.Patience && usable {
 			s.served.Store(true)
-			if asOf, phase := t.SavedState(); phase == savedstate.Served {
+			if asOf, phase := t.SavedState(); phase == sideband.SavedServed {
 				t.log.Warn("no leader since this member started: serving readonly routes from its saved state",
 					"staleness", time.Since(asOf).Round(time.Second), "zxid", t.tree.Zxid())
 			}
@@ -110,20 +110,20 @@ func (s *savedState) replay(ctx context.Context, term uint64) {
 
 // SavedState describes the tree of a member that has not caught up since its restart. Only package
 // readonly and the assembly of a member use it.
-func (t *Tier) SavedState() (asOf time.Time, phase savedstate.Phase) {
+func (t *Tier) SavedState() (asOf time.Time, phase sideband.SavedStatePhase) {
 	s := t.saved
 	self, _ := t.tree.Member(t.self.number.Load())
 	switch {
 	case t.removed.Load(), self.Rank == RankRemoved, t.diverged() != nil, t.disk.Damage() != nil:
-		return time.Time{}, savedstate.Unusable
+		return time.Time{}, sideband.SavedUnusable
 	case t.applied.load() < s.committed:
-		return time.Time{}, savedstate.Replaying
+		return time.Time{}, sideband.SavedReplaying
 	case !s.served.Load():
-		return time.Time{}, savedstate.Withheld
+		return time.Time{}, sideband.SavedWithheld
 	}
 	// The first age includes system sleep and a later correction of the wall clock. The second
 	// keeps growing if that clock is set back.
-	return time.Now().Add(-max(s.now().Since(s.loaded.At), time.Since(s.loadedAt))), savedstate.Served
+	return time.Now().Add(-max(s.now().Since(s.loaded.At), time.Since(s.loadedAt))), sideband.SavedServed
 }
 
 // update returns the new content of the stored savedTime, or false if it needs no write. The log up

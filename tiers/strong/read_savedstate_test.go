@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
@@ -39,7 +39,7 @@ func (c *cluster) restartIsolated(m *member, whileDown func()) {
 	c.start(m)
 }
 
-func (m *member) wantPhase(t *testing.T, want savedstate.Phase) (asOf time.Time) {
+func (m *member) wantPhase(t *testing.T, want sideband.SavedStatePhase) (asOf time.Time) {
 	t.Helper()
 	asOf, phase := m.tier.SavedState()
 	if phase != want {
@@ -60,11 +60,11 @@ func TestSavedStateIsServedAfterFiveSecondsWithoutLeader(t *testing.T) {
 	runWithValue(t, func(t *testing.T, c *cluster, _, m *member) {
 		c.restartIsolated(m, nil)
 		<-time.After(4900 * time.Millisecond)
-		m.wantPhase(t, savedstate.Withheld)
+		m.wantPhase(t, sideband.SavedWithheld)
 		m.wantLocal(t, "/a", "saved")
 
 		<-time.After(servedAfter - 4900*time.Millisecond)
-		m.wantPhase(t, savedstate.Served)
+		m.wantPhase(t, sideband.SavedServed)
 		if _, known := m.tier.CaughtUp(); known {
 			t.Error("CaughtUp() is known, want unknown until the member has reached a leader")
 		}
@@ -93,7 +93,7 @@ func TestReplayKeepsLaterConfigurations(t *testing.T) {
 
 		c.restartIsolated(founder, nil)
 		<-time.After(time.Minute)
-		founder.wantPhase(t, savedstate.Served)
+		founder.wantPhase(t, sideband.SavedServed)
 		if voters := votersOf(founder.tier.configuration()); len(voters) != 3 {
 			t.Errorf("voters after the replay = %v, want all three", voters)
 		}
@@ -114,7 +114,7 @@ func TestReplayOmitsUncommittedEntries(t *testing.T) {
 
 		c.restartIsolated(leader, nil)
 		<-time.After(servedAfter)
-		leader.wantPhase(t, savedstate.Served)
+		leader.wantPhase(t, sideband.SavedServed)
 		leader.wantLocal(t, "/a", "saved")
 	})
 }
@@ -126,7 +126,7 @@ func TestSavedStateAgesAcrossRestarts(t *testing.T) {
 			c.restartIsolated(m, func() { <-time.After(time.Minute) })
 			<-time.After(2 * savedTimeInterval)
 			// The lower bound allows for real time, which the uptime counts.
-			if asOf := m.wantPhase(t, savedstate.Served); asOf.After(isolated) || isolated.Sub(asOf) > time.Minute {
+			if asOf := m.wantPhase(t, sideband.SavedServed); asOf.After(isolated) || isolated.Sub(asOf) > time.Minute {
 				t.Fatalf("the saved state is as of %v, want shortly before %v", asOf, isolated)
 			}
 		}
@@ -146,7 +146,7 @@ func TestSavedStateStaysOldIfClockIsSetBack(t *testing.T) {
 		<-time.After(servedAfter)
 
 		setBack.Store(int64(time.Hour))
-		if asOf := m.wantPhase(t, savedstate.Served); asOf.After(isolated) {
+		if asOf := m.wantPhase(t, sideband.SavedServed); asOf.After(isolated) {
 			t.Errorf("the saved state is as of %v, want at most %v", asOf, isolated)
 		}
 	})
@@ -168,7 +168,7 @@ func TestSavedStateIsWithheldWithoutUsableTime(t *testing.T) {
 					}
 				})
 				<-time.After(3 * servedAfter)
-				m.wantPhase(t, savedstate.Withheld)
+				m.wantPhase(t, sideband.SavedWithheld)
 			})
 		})
 	}
@@ -177,15 +177,15 @@ func TestSavedStateIsWithheldWithoutUsableTime(t *testing.T) {
 func TestUnfitMemberServesNoSavedState(t *testing.T) {
 	for name, x := range map[string]struct {
 		spoil func(t *testing.T, leader, m *member)
-		want  savedstate.Phase
+		want  sideband.SavedStatePhase
 	}{
-		"quarantined": {func(_ *testing.T, _, m *member) { m.tier.quarantine.begin(1) }, savedstate.Unusable},
+		"quarantined": {func(_ *testing.T, _, m *member) { m.tier.quarantine.begin(1) }, sideband.SavedUnusable},
 		"removed in its log": {func(t *testing.T, leader, m *member) {
 			if err := leader.tier.SetRank(m.tier.self.number.Load(), RankRemoved); err != nil {
 				t.Fatal(err)
 			}
-		}, savedstate.Unusable},
-		"notified of its removal": {func(_ *testing.T, _, m *member) { m.tier.SetRemoved(true) }, savedstate.Withheld},
+		}, sideband.SavedUnusable},
+		"notified of its removal": {func(_ *testing.T, _, m *member) { m.tier.SetRemoved(true) }, sideband.SavedWithheld},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWithValue(t, func(t *testing.T, c *cluster, leader, m *member) {
@@ -208,7 +208,7 @@ func TestRemovalErasesTimeThatEarlierRunSaved(t *testing.T) {
 
 		c.restartIsolated(m, nil)
 		<-time.After(3 * servedAfter)
-		m.wantPhase(t, savedstate.Withheld)
+		m.wantPhase(t, sideband.SavedWithheld)
 	})
 }
 
@@ -217,11 +217,11 @@ func TestMemberStopsServingSavedStateWhenRemovedOrHalted(t *testing.T) {
 		c.restartIsolated(m, nil)
 		<-time.After(servedAfter)
 		m.tier.SetRemoved(true)
-		m.wantPhase(t, savedstate.Unusable)
+		m.wantPhase(t, sideband.SavedUnusable)
 		m.tier.SetRemoved(false)
-		m.wantPhase(t, savedstate.Served)
+		m.wantPhase(t, sideband.SavedServed)
 		m.tier.disk.Spoil(ErrCorrupt, corruptRemedy)
-		m.wantPhase(t, savedstate.Unusable)
+		m.wantPhase(t, sideband.SavedUnusable)
 	})
 }
 

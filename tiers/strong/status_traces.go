@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -91,7 +91,7 @@ func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	if t == nil || p.Write() == (tiers.WriteID{}) {
 		return
 	}
-	parent := requestctx.TraceOf(ctx)
+	parent := sideband.TraceOf(ctx)
 	if parent == "" || len(parent) > maxParent {
 		return
 	}

@@ -3,7 +3,7 @@ package strong
 import (
 	"strings"
 
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers"
 )

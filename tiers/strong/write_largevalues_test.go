@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"

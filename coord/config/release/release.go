@@ -7,8 +7,8 @@ import (
 	"unicode"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/recipe/revert"
+	"github.com/strata-coord/strata/internal/text/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // ParseHow reads the rollout settings from a YAML or JSON release file, the same file that

@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -91,7 +91,7 @@ func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
 		return s, nil
 	}
 	// Bypass rate limits, because throttling would make healthy instances disappear.
-	s, err := g.NewSession(traffic.WithTag(requestctx.ForClient(ctx), "HTTP registrations"), sessionTimeout)
+	s, err := g.NewSession(traffic.WithTag(sideband.ForClient(ctx), "HTTP registrations"), sessionTimeout)
 	if err != nil {
 		return nil, err
 	}

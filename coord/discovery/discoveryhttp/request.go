@@ -17,8 +17,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/recipe/servicejson"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 const (

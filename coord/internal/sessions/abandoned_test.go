@@ -7,8 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/resume"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,14 +35,14 @@ type reconnect struct {
 	*cluster
 	home, abandoned, host *member
 	lease                 tiers.Lease
-	connection            writeorder.Connection // zero for a client's own handshakes
+	connection            sideband.Connection // zero for a client's own handshakes
 }
 
 func (r *reconnect) attachAt(m *member) (err error) {
-	m.AttachAll(r.t.Context(), []resume.Request{{
+	m.AttachAll(r.t.Context(), []sideband.ResumeRequest{{
 		ID: r.lease.ID, Password: r.lease.Password[:], Timeout: r.lease.Timeout,
 		Connection: r.connection, Disconnect: func(error) {},
-		Done: func(result resume.Result) { err = result.Err },
+		Done: func(result sideband.ResumeResult) { err = result.Err },
 	}})
 	return err
 }
@@ -119,7 +118,7 @@ func TestAbandonedAttachLeavesSessionAlive(t *testing.T) {
 			r.attach()
 		},
 	}
-	senders := map[string]writeorder.Connection{"handshake": {}, "agent's failover": {AsOf: 1}}
+	senders := map[string]sideband.Connection{"handshake": {}, "agent's failover": {AsOf: 1}}
 	for name, abandon := range cases {
 		for sender, connection := range senders {
 			t.Run(name+"/"+sender, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/migration"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +16,7 @@ import (
 // stop retrying.
 func TestTerminatingSessionCannotBeAttached(t *testing.T) {
 	for name, x := range map[string]struct {
-		connection writeorder.Connection
+		connection sideband.Connection
 		duringMove bool
 		want       error
 	}{

@@ -9,9 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,7 +19,7 @@ type batchEntry struct {
 	name       string
 	lease      tiers.Lease
 	seen       tiers.Zxid
-	connection writeorder.Connection
+	connection sideband.Connection
 	want       error
 	local      bool
 
@@ -36,15 +35,15 @@ func (m *member) attachEntries(g grouping, entries []*batchEntry) {
 	t := m.c.t
 	t.Helper()
 	for _, batch := range g.batches(len(entries)) {
-		var requests []resume.Request
+		var requests []sideband.ResumeRequest
 		begin := time.Now()
 		for _, i := range batch {
 			x := entries[i]
-			requests = append(requests, resume.Request{
+			requests = append(requests, sideband.ResumeRequest{
 				Seen: x.seen, ID: x.lease.ID, Password: x.lease.Password[:], Timeout: timeoutOf(i),
 				Disconnect: x.holder.disconnect, Connection: x.connection,
 				Client: sessioninfo.NewRecord(sessioninfo.Description{Tag: x.name}, nil),
-				Done: func(r resume.Result) {
+				Done: func(r sideband.ResumeResult) {
 					x.results = append(x.results, timedResult{r, time.Since(begin)})
 				},
 			})
@@ -79,15 +78,15 @@ func (m *member) expectConnection(name string, l tiers.Lease, id uint64) {
 	for _, x := range []struct {
 		id   uint64
 		want error
-	}{{id + 1, writeorder.ErrSuperseded}, {id, nil}} {
-		ctx := writeorder.WithConnection(t.Context(), writeorder.Connection{ID: x.id, AsOf: 1})
+	}{{id + 1, sideband.ErrSuperseded}, {id, nil}} {
+		ctx := sideband.WithConnection(t.Context(), sideband.Connection{ID: x.id, AsOf: 1})
 		if _, err := m.Attach(ctx, l.ID, l.Password[:], l.Timeout, func(error) {}); !errors.Is(err, x.want) {
 			t.Errorf("%s: reattach for connection %d = %v, want %v", name, x.id, err, x.want)
 		}
 	}
 }
 
-func reattaching(id uint64) writeorder.Connection { return writeorder.Connection{ID: id, AsOf: 3} }
+func reattaching(id uint64) sideband.Connection { return sideband.Connection{ID: id, AsOf: 3} }
 
 func TestBatchAppliesEachRequestToItsSession(t *testing.T) {
 	forEachGrouping(t, func(t *testing.T, c *cluster, g grouping) {
@@ -110,13 +109,13 @@ func TestBatchAppliesEachRequestToItsSession(t *testing.T) {
 			{name: "wrong password", lease: forged, seen: 100, want: tiers.ErrBadPassword},
 			{name: "already here", lease: open(to, 15), connection: reattaching(15), local: true},
 			{name: "superseded", lease: open(from, 17), seen: 100, connection: reattaching(11),
-				want: writeorder.ErrSuperseded},
+				want: sideband.ErrSuperseded},
 			{name: "lock holder", lease: owner, seen: 100, connection: reattaching(31)},
-			{name: "handshake", lease: open(from, 19), seen: 100, connection: writeorder.Connection{ID: 21},
+			{name: "handshake", lease: open(from, 19), seen: 100, connection: sideband.Connection{ID: 21},
 				local: true},
 			{name: "expired", lease: expired, want: tiers.ErrSessionExpired},
 			{name: "superseded here", lease: open(to, 23), connection: reattaching(15),
-				want: writeorder.ErrSuperseded},
+				want: sideband.ErrSuperseded},
 			{name: "at a third member", lease: open(third, 25), seen: 100, connection: reattaching(25),
 				local: true},
 			{name: "being registered", lease: pending, seen: 100, connection: reattaching(35)},
@@ -149,7 +148,7 @@ func TestBatchMovesEachRegisteredSessionWithItsOwnEntry(t *testing.T) {
 			{"first", nil, nil},
 			{"expires meanwhile", []error{tiers.ErrSessionExpired}, tiers.ErrSessionExpired},
 			{"replica lags", []error{moved}, nil},
-			{"superseded", []error{writeorder.ErrSuperseded}, writeorder.ErrSuperseded},
+			{"superseded", []error{sideband.ErrSuperseded}, sideband.ErrSuperseded},
 			{"unknown outcome", []error{tiers.ErrUnknownOutcome}, tiers.ErrUnavailable},
 			{"replica lags twice", []error{moved, moved}, nil},
 			{"last", nil, nil},
@@ -163,7 +162,7 @@ func TestBatchMovesEachRegisteredSessionWithItsOwnEntry(t *testing.T) {
 			from.mustCreate(l.ID, fmt.Sprint("/locks/", i))
 			rejections[l.ID] = x.rejections
 			entries = append(entries, &batchEntry{name: x.name, lease: l, seen: tiers.Zxid(100 + i),
-				connection: writeorder.Connection{ID: uint64(10 + i), AsOf: tiers.Zxid(i % 3)}, want: x.want})
+				connection: sideband.Connection{ID: uint64(10 + i), AsOf: tiers.Zxid(i % 3)}, want: x.want})
 		}
 		to.strong.reject = func(txn *tiers.Txn) error {
 			mu.Lock()
@@ -179,7 +178,7 @@ func TestBatchMovesEachRegisteredSessionWithItsOwnEntry(t *testing.T) {
 		for i, x := range entries {
 			id := x.lease.ID
 			op := submitted[id][0]
-			connection, _ := writeorder.Decode(op.Data)
+			connection, _ := sideband.DecodeConnection(op.Data)
 			if op.Timeout != timeoutOf(i) || op.AsOf != x.seen || connection != x.connection {
 				t.Errorf("%s: entry = %+v for connection %+v, want Timeout %v, AsOf %d and %+v",
 					x.name, op, connection, timeoutOf(i), x.seen, x.connection)
@@ -245,7 +244,7 @@ func TestBatchWithoutQuorumDecidesEachSessionSeparately(t *testing.T) {
 			{name: "registration", lease: open("/services/a")},
 			{name: "unknown, and ahead", lease: open(""), seen: 100, want: tiers.ErrUnavailable},
 			{name: "superseded registration", lease: open("/services/b"), connection: reattaching(7),
-				want: writeorder.ErrSuperseded},
+				want: sideband.ErrSuperseded},
 			{name: "unknown, and moved by an agent", lease: open(""), seen: 100, connection: reattaching(5)},
 			{name: "second lock holder", lease: open("/locks/b"), want: tiers.ErrUnavailable},
 			{name: "second registration", lease: open("/services/c"), seen: 100},
@@ -269,7 +268,7 @@ func TestBatchWaitsForSilentMemberOnlyWhereItMatters(t *testing.T) {
 		entries := []*batchEntry{
 			{name: "handed over", lease: open(from), local: true},
 			{name: "at the silent member", lease: open(silent), want: tiers.ErrUnavailable},
-			{name: "superseded", lease: open(from), connection: reattaching(7), want: writeorder.ErrSuperseded},
+			{name: "superseded", lease: open(from), connection: reattaching(7), want: sideband.ErrSuperseded},
 			{name: "already here", lease: open(to), local: true},
 		}
 		c.net.Partition([]string{"10.0.0.1", "10.0.0.2"}, []string{"10.0.0.3"})

@@ -12,24 +12,24 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/resume"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // timedResult is the result of one request of a batch, and how long it took.
 type timedResult struct {
-	resume.Result
+	sideband.ResumeResult
 	took time.Duration
 }
 
 // attachAll resumes the sessions in one batch.
 func (m *member) attachAll(leases ...tiers.Lease) []timedResult {
 	begin := time.Now()
-	results, requests := make([]timedResult, len(leases)), make([]resume.Request, len(leases))
+	results, requests := make([]timedResult, len(leases)), make([]sideband.ResumeRequest, len(leases))
 	for i, l := range leases {
-		requests[i] = resume.Request{
+		requests[i] = sideband.ResumeRequest{
 			ID: l.ID, Password: l.Password[:], Timeout: l.Timeout, Disconnect: func(error) {},
-			Done: func(r resume.Result) { results[i] = timedResult{r, time.Since(begin)} },
+			Done: func(r sideband.ResumeResult) { results[i] = timedResult{r, time.Since(begin)} },
 		}
 	}
 	m.AttachAll(m.c.t.Context(), requests)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
-	"github.com/strata-coord/strata/internal/stall"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,14 +32,14 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 }
 
 var (
-	_ lease.Notifier = (*Manager)(nil)
-	_ stall.Reporter = (*Manager)(nil)
+	_ lease.Notifier         = (*Manager)(nil)
+	_ sideband.StallReporter = (*Manager)(nil)
 )
 
 // Renewals implements lease.Notifier.
 func (m *Manager) Renewals() chan struct{} { return m.cfg.Renewals }
 
-// WritesStalledFor implements stall.Reporter.
+// WritesStalledFor implements sideband.StallReporter.
 func (m *Manager) WritesStalledFor() time.Duration {
 	if m.cfg.StalledFor == nil {
 		return 0

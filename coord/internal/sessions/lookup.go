@@ -6,7 +6,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/format/membernum"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"

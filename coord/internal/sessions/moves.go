@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,7 +23,7 @@ type Move struct {
 	Hosted bool       // true if the new host is this member
 	Since  tiers.Zxid // the zxid of the log entry
 	AsOf   tiers.Zxid // the zxid at which the client arrived at the new host, or 0 if unknown
-	// Connection is the writeorder.Connection.ID for which the session moved, or 0 if unknown.
+	// Connection is the sideband.Connection.ID for which the session moved, or 0 if unknown.
 	Connection uint64
 }
 
@@ -39,7 +39,7 @@ func openTxn(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) tiers.T
 
 // registerTxn is like openTxn for the replicated tree, which also records the client's connection.
 func registerTxn(
-	id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid, c writeorder.Connection,
+	id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid, c sideband.Connection,
 ) tiers.Txn {
 	txn := openTxn(id, timeout, asOf)
 	txn.Ops[0].Data = c.Encode()
@@ -103,7 +103,7 @@ func (m *Manager) attachThroughLog(ctx context.Context, batch []*attachRequest) 
 		switch {
 		case err == nil:
 			l, err = m.install(ctx, c, arrival{logged: sent, since: zxids[i]})
-		case errors.Is(err, writeorder.ErrSuperseded):
+		case errors.Is(err, sideband.ErrSuperseded):
 		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.arrived) < minClientWait:
 			// the local replica lagged behind the last move; retry
 			c.asOf = caughtUpZxid(m.cfg.Replicated)
@@ -133,7 +133,7 @@ func (m *Manager) movedInLog(to Move) {
 	case s.disconnect != nil && !s.closing && !s.requestedByPeer && s.arrivedAfter(&to):
 		// The move is outdated, because the client attached here after it visited the other member.
 		// Register the session here again. The log rejects the writes that precede that entry.
-		s.pipeline.Fail(writeorder.ErrGap)
+		s.pipeline.Fail(sideband.ErrWriteGap)
 		s.opened |= replicated
 		s.needsRegistration, s.asOf = true, to.Since
 		s.claimed, s.claim = false, nil

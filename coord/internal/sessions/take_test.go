@@ -11,8 +11,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -79,7 +79,7 @@ func (m *member) take(requests ...sessions.Handover) []map[string]sessions.Answe
 // reconnected opens a session, and attaches it again for the given connection and last seen zxid.
 func (m *member) reconnected(timeout time.Duration, connection uint64, seen tiers.Zxid) tiers.Lease {
 	l, _ := m.open(timeout)
-	ctx := writeorder.WithConnection(m.c.t.Context(), writeorder.Connection{ID: connection})
+	ctx := sideband.WithConnection(m.c.t.Context(), sideband.Connection{ID: connection})
 	l, err := m.AttachSeen(ctx, seen, l.ID, l.Password[:], timeout, func(error) {})
 	if err != nil {
 		m.c.t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/agentserver"
-	"github.com/strata-coord/strata/internal/resume"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -53,8 +53,8 @@ type testCluster struct {
 	quarantined atomic.Pointer[string]
 	attachFault atomic.Pointer[attachFault]
 	submitFault atomic.Pointer[submitFault]
-	onBatch     atomic.Pointer[func([]resume.Request)] // runs before a member resumes a batch
-	editOutcome atomic.Pointer[func(*tiers.Outcome)]   // changes the response to an outcome query
+	onBatch     atomic.Pointer[func([]sideband.ResumeRequest)] // runs before a member resumes a batch
+	editOutcome atomic.Pointer[func(*tiers.Outcome)]           // changes the response to an outcome query
 }
 
 // faultyTier counts reads, and delays or fails them as the testCluster specifies.

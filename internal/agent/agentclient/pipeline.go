@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -89,14 +89,14 @@ func (t *sessionTable) checkOrder(w *write, n uint64) error {
 	case w.strict:
 		return errReconnect
 	}
-	return writeorder.ErrGap
+	return sideband.ErrWriteGap
 }
 
 // markLost records that w will get no response from a member. Its request number n is 0 if it was
 // refused before it got one.
 func (t *sessionTable) markLost(w *write, n uint64) {
 	if w.replicated {
-		w.txn.Pipeline.Fail(writeorder.ErrGap)
+		w.txn.Pipeline.Fail(sideband.ErrWriteGap)
 		return
 	}
 	if w.holder != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -273,7 +273,7 @@ func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attach
 	if held {
 		if h.writes.sentOn == l && h.writes.inFlight > 0 {
 			// The member may reject the writes that were sent for the previous attachment.
-			h.lease.Pipeline.Fail(writeorder.ErrGap)
+			h.lease.Pipeline.Fail(sideband.ErrWriteGap)
 		}
 		h.attachment, h.tried, h.unresolved, h.reclaimingOn = attachment, false, false, nil
 		t.byAttachment[attachment] = h

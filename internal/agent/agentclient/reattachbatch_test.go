@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/resume"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// AttachAll implements resume.Table.
-func (s faultySessions) AttachAll(ctx context.Context, requests []resume.Request) {
+// AttachAll implements sideband.BatchResumer.
+func (s faultySessions) AttachAll(ctx context.Context, requests []sideband.ResumeRequest) {
 	if hook := s.h.onBatch.Load(); hook != nil {
 		(*hook)(requests)
 	}
@@ -26,7 +26,7 @@ func (s faultySessions) AttachAll(ctx context.Context, requests []resume.Request
 		l, err := s.Attach(ctx, r.ID, r.Password, r.Timeout, r.Disconnect)
 		owned, failed := s.h.Tier.Read(ctx,
 			tiers.Query{Path: "/", Want: tiers.WantEphemerals, Session: r.ID})
-		r.Done(resume.Result{Lease: l, Local: failed == nil && len(owned.Children) == 0, Err: err})
+		r.Done(sideband.ResumeResult{Lease: l, Local: failed == nil && len(owned.Children) == 0, Err: err})
 	}
 }
 
@@ -111,7 +111,7 @@ func TestLargeFailoverOutlastsSlowCommit(t *testing.T) {
 		var batches, requests atomic.Int64
 		committed := make(chan struct{})
 		commit := sync.OnceFunc(func() { time.AfterFunc(5*time.Second, func() { close(committed) }) })
-		h.onBatch.Store(new(func(batch []resume.Request) {
+		h.onBatch.Store(new(func(batch []sideband.ResumeRequest) {
 			batches.Add(1)
 			requests.Add(int64(len(batch)))
 			commit()

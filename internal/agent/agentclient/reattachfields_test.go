@@ -8,20 +8,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // recordAttaches returns a function that lists the attach requests since its last call. edit, if
 // not nil, runs for each request before the member executes it.
-func (h *testCluster) recordAttaches(edit func(*resume.Request)) (take func() []resume.Request) {
+func (h *testCluster) recordAttaches(edit func(*sideband.ResumeRequest)) (take func() []sideband.ResumeRequest) {
 	var mu sync.Mutex
-	var all []resume.Request
-	h.onBatch.Store(new(func(batch []resume.Request) {
+	var all []sideband.ResumeRequest
+	h.onBatch.Store(new(func(batch []sideband.ResumeRequest) {
 		mu.Lock()
 		defer mu.Unlock()
 		for i := range batch {
@@ -31,7 +30,7 @@ func (h *testCluster) recordAttaches(edit func(*resume.Request)) (take func() []
 			}
 		}
 	}))
-	return func() (taken []resume.Request) {
+	return func() (taken []sideband.ResumeRequest) {
 		mu.Lock()
 		defer mu.Unlock()
 		taken, all = all, nil
@@ -53,13 +52,13 @@ func TestFailoverRepeatsEachHolderHandshake(t *testing.T) {
 		type handshake struct {
 			tag        string
 			timeout    time.Duration
-			connection writeorder.Connection
+			connection sideband.Connection
 		}
 		want := make(map[tiers.SessionID]handshake)
 		for i, ahead := range []tiers.Zxid{-1, 0, 1000} { // of the agent's zxid; the first is only opened
 			write()
 			x := handshake{fmt.Sprint("client ", i), time.Duration(20+i) * time.Second,
-				writeorder.Connection{AsOf: 1}}
+				sideband.Connection{AsOf: 1}}
 			ctx := sessioninfo.WithRecord(t.Context(),
 				sessioninfo.NewRecord(sessioninfo.Description{Tag: x.tag}, nil))
 			l, err := c.sessions.Open(ctx, x.timeout, func(error) {})
@@ -118,7 +117,7 @@ func TestFailoverAppliesEachResultToItsSession(t *testing.T) {
 			{name: "moves"},
 			{name: "expired", failures: []error{tiers.ErrSessionExpired}, want: tiers.ErrSessionExpired},
 			{name: "undecided", failures: []error{retry, tiers.ErrClosed}},
-			{name: "superseded", failures: []error{writeorder.ErrSuperseded}, want: tiers.ErrSessionMoved},
+			{name: "superseded", failures: []error{sideband.ErrSuperseded}, want: tiers.ErrSessionMoved},
 			{name: "undecided, then expired", failures: []error{retry, tiers.ErrSessionExpired},
 				want: tiers.ErrSessionExpired},
 			{name: "moves too"},
@@ -130,14 +129,14 @@ func TestFailoverAppliesEachResultToItsSession(t *testing.T) {
 			}
 			sessions[l.ID] = s
 		}
-		take := h.recordAttaches(func(r *resume.Request) {
+		take := h.recordAttaches(func(r *sideband.ResumeRequest) {
 			s := sessions[r.ID]
 			if s == nil {
 				return
 			}
 			if s.attaches < len(s.failures) {
 				done, err := r.Done, s.failures[s.attaches]
-				r.Password, r.Done = nil, func(resume.Result) { done(resume.Result{Err: err}) }
+				r.Password, r.Done = nil, func(sideband.ResumeResult) { done(sideband.ResumeResult{Err: err}) }
 			}
 			s.attaches++
 		})

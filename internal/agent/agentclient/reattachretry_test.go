@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -119,7 +119,7 @@ func TestReattachKeepsSessionAfterUndecidedAttach(t *testing.T) {
 }
 
 func TestReattachStopsWhenSessionHasMovedOrExpired(t *testing.T) {
-	for _, want := range []error{writeorder.ErrSuperseded, tiers.ErrSessionExpired} {
+	for _, want := range []error{sideband.ErrSuperseded, tiers.ErrSessionExpired} {
 		duringFailingReattach(t, errAttachUnknown, false, func(t *testing.T, r *failingReattach) {
 			verdict := &attachFault{id: r.lease.ID, err: want}
 			r.attachFault.Store(verdict)

@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -295,7 +295,7 @@ func (rc *recovery) settleOne(ctx context.Context, x *call) (bool, error) {
 			Cause: fmt.Errorf("%w; the write's outcome is %v", errConnLost, fate),
 			Write: r.Write,
 		}
-		w.txn.Pipeline.Fail(writeorder.ErrGap)
+		w.txn.Pipeline.Fail(sideband.ErrWriteGap)
 	}
 	c.sessions.markApplied(w, n)
 	c.rpc.mu.Lock()

@@ -11,12 +11,10 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
-	"github.com/strata-coord/strata/internal/stall"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -88,7 +86,7 @@ type heldSession struct {
 	// reclaimingOn is the connection on which reclaimOn is attaching the session, or nil.
 	reclaimingOn *protocol.Link
 	xids         requestid.Sequence
-	connection   writeorder.Connection // the holder's handshake; immutable
+	connection   sideband.Connection // the holder's handshake; immutable
 	writes       writeState
 	client       *sessioninfo.Record  // describes the holder; may be nil; immutable
 	claimed      protocol.ClientClaim // the description that the member has
@@ -108,8 +106,8 @@ func (t *sessionTable) init(c *Client) {
 func (t *sessionTable) Open(
 	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
-	stall.OfferReporter(ctx, &t.c.stall)
-	q := protocol.Attach{Timeout: int64(timeout), Counts: !requestctx.IsForClient(ctx)}
+	sideband.OfferStallReporter(ctx, &t.c.stall)
+	q := protocol.Attach{Timeout: int64(timeout), Counts: !sideband.IsForClient(ctx)}
 	begun, backoff := time.Now(), retry.Backoff{Min: retryDelay}
 	for p := (throttleBudget{left: tiers.MaxThrottleDelay}); ; {
 		l, err := t.attach(ctx, protocol.KindOpen, nil, q, cut)
@@ -148,8 +146,8 @@ func (t *sessionTable) AttachSeen(
 ) (tiers.Lease, error) {
 	q := protocol.Attach{
 		Session: int64(id), Password: password, Timeout: int64(timeout),
-		Seen: int64(max(seen, t.c.Zxid())), Counts: !requestctx.IsForClient(ctx),
-		Connection: writeorder.NewConnection().ID,
+		Seen: int64(max(seen, t.c.Zxid())), Counts: !sideband.IsForClient(ctx),
+		Connection: sideband.NewConnection().ID,
 	}
 	return t.attach(ctx, protocol.KindAttach, nil, q, cut)
 }

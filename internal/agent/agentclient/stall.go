@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/stall"
+	"github.com/strata-coord/strata/internal/sideband"
 )
 
 // stallMeter measures for how long the client's writes have not been reaching the leader. They can
@@ -24,9 +24,9 @@ type stallMeter struct {
 	left             time.Time    // when leaveStalledMember last acted; guarded by dispatcher.mu
 }
 
-var _ stall.Reporter = (*stallMeter)(nil)
+var _ sideband.StallReporter = (*stallMeter)(nil)
 
-// WritesStalledFor implements stall.Reporter.
+// WritesStalledFor implements sideband.StallReporter.
 func (s *stallMeter) WritesStalledFor() time.Duration {
 	return time.Duration(max(s.onLink.Load(), s.atMember.Load()))
 }

@@ -6,9 +6,8 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -44,7 +43,7 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Splittable {
 		p.Then(func(_ tiers.Receipt, err error) { c.splitWrites.record(err) })
 	}
-	w.record.Trace = requestctx.TraceOf(ctx)
+	w.record.Trace = sideband.TraceOf(ctx)
 	c.rpc.start(c.newWriteCall(w, p))
 	p.EndWith(ctx)
 	return p
@@ -99,8 +98,8 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		case errors.Is(err, tiers.ErrSessionMoved) && c.sessions.mayReclaim(w.holder):
 			r, err = refused(&w.txn, errReclaiming)
 		}
-		if w.replicated && writeorder.Dropped(err) {
-			w.txn.Pipeline.Fail(writeorder.ErrGap)
+		if w.replicated && sideband.WriteDropped(err) {
+			w.txn.Pipeline.Fail(sideband.ErrWriteGap)
 			c.leaveStalledMember()
 		}
 		c.sessions.applyReport(w.txn.Session, x.departure.Time(), got.Safe)

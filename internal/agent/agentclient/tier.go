@@ -9,7 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -68,7 +68,7 @@ func (c *Client) readOnce(ctx context.Context, q tiers.Query) (tiers.View, error
 		return tiers.View{}, readError(&q, ctxerr.Of(ctx))
 	}
 	p := new(pendingRead)
-	n := c.sendQuery(protocol.KindRead, &q, 0, requestctx.TraceOf(ctx), p)
+	n := c.sendQuery(protocol.KindRead, &q, 0, sideband.TraceOf(ctx), p)
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
@@ -223,7 +223,7 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 			return tiers.FollowAnswered(ctx, c, q, after)
 		}
 	}
-	n := c.sendQuery(protocol.KindFollow, &q, behind, requestctx.TraceOf(ctx), p)
+	n := c.sendQuery(protocol.KindFollow, &q, behind, sideband.TraceOf(ctx), p)
 	if ctx.Done() == nil {
 		return &p.Pending
 	}

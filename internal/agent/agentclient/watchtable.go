@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/internal/watchremoval"
+	"github.com/strata-coord/strata/internal/sideband"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/store/watch"
@@ -571,7 +571,7 @@ func (ws *watchTable) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) b
 	}
 	for _, s := range found {
 		ws.unsubscribe(s, o)
-		watchremoval.Mark(w)
+		sideband.MarkWatchRemoval(w)
 	}
 	return len(found) > 0
 }

@@ -10,10 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/requestctx"
-	"github.com/strata-coord/strata/internal/resume"
-	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -47,7 +45,7 @@ type agentConn struct {
 	subtrees subtreeReads
 	// resuming is the batch of KindAttach requests that has not started; see attach.go. It is owned
 	// by the handler; see backlog.
-	resuming []resume.Request
+	resuming []sideband.ResumeRequest
 
 	mu sync.Mutex
 	// cancels holds the cancel functions of the blocking reads in flight and of the large queued
@@ -69,8 +67,8 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 		held: make(map[tiers.SessionID]uint64), feeds: feedTable{origin: time.Now()},
 	}
 	// The agent's cache can be newer than a restarted member's saved state.
-	ac.ctx, ac.cancel = context.WithCancel(savedstate.Withhold(s.ctx))
-	ac.detached = savedstate.Withhold(context.Background())
+	ac.ctx, ac.cancel = context.WithCancel(sideband.WithholdSavedState(s.ctx))
+	ac.detached = sideband.WithholdSavedState(context.Background())
 	ac.subtrees.init(s.turns.SubtreeReads)
 	ac.backlog = backlog{link: l, limit: maxBacklog, handle: ac.handleInOrder, flush: ac.startResuming}
 	ac.backlog.pause.init(l)
@@ -280,5 +278,5 @@ func withTrace(ctx context.Context, parent string) context.Context {
 	if parent == "" {
 		return ctx
 	}
-	return requestctx.WithTrace(ctx, parent)
+	return sideband.WithTrace(ctx, parent)
 }

@@ -4,16 +4,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // An agent that fails over sends a KindAttach request for each of its sessions, without waiting for
 // the responses. Consecutive requests that have arrived together form a batch, which the session
-// table resumes far more cheaply; see package resume. The handler starts the batch before
+// table resumes far more cheaply; see sideband.BatchResumer. The handler starts the batch before
 // it handles any other request, and before it can block. A request therefore never waits for its
 // batch to fill, and the read buffer or the backlog limits the size of a batch.
 
@@ -44,7 +43,7 @@ func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 		a.window = &sessionWindow{holder: h, size: q.Window}
 	}
 	request := protocol.Frame{Kind: f.Kind, Number: f.Number}
-	done := func(r resume.Result) {
+	done := func(r sideband.ResumeResult) {
 		h.complete(&request, a, r, arrival)
 		ac.quota.release(size)
 	}
@@ -61,26 +60,26 @@ func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 
 // open opens a session, subject to the rate limits. Existing sessions are never throttled.
 func (ac *agentConn) open(
-	timeout time.Duration, a *attachment, cut func(error), done func(resume.Result),
+	timeout time.Duration, a *attachment, cut func(error), done func(sideband.ResumeResult),
 ) {
 	if t, ok := ac.tier.(Throttler); ok && a.counts {
 		settled, err := t.Enter()
 		defer settled()
 		if err != nil {
-			done(resume.Result{Err: err})
+			done(sideband.ResumeResult{Err: err})
 			return
 		}
 	}
 	l, err := ac.cfg.Sessions.Open(sessioninfo.WithRecord(ac.ctx, a.client), timeout, cut)
-	done(resume.Result{Lease: l, Local: true, Err: err})
+	done(sideband.ResumeResult{Lease: l, Local: true, Err: err})
 }
 
 // resumeRequest returns the request to resume the session in q, without its Done.
-func resumeRequest(q *protocol.Attach, client *sessioninfo.Record, cut func(error)) resume.Request {
-	return resume.Request{
+func resumeRequest(q *protocol.Attach, client *sessioninfo.Record, cut func(error)) sideband.ResumeRequest {
+	return sideband.ResumeRequest{
 		Seen: tiers.Zxid(q.Seen), ID: tiers.SessionID(q.Session), Password: q.Password,
 		Timeout: time.Duration(q.Timeout), Disconnect: cut, Client: client,
-		Connection: writeorder.Connection{ID: q.Connection, AsOf: tiers.Zxid(q.ConnectedAt)},
+		Connection: sideband.Connection{ID: q.Connection, AsOf: tiers.Zxid(q.ConnectedAt)},
 	}
 }
 
@@ -92,21 +91,21 @@ func (ac *agentConn) startResuming() {
 	}
 	batch := ac.resuming
 	ac.resuming = nil
-	if table, ok := ac.cfg.Sessions.(resume.Table); ok {
+	if table, ok := ac.cfg.Sessions.(sideband.BatchResumer); ok {
 		ac.work.Go(func() { table.AttachAll(ac.ctx, batch) })
 		return
 	}
 	for _, r := range batch { // an application's own session table
 		ac.work.Go(func() {
 			l, err := ac.resumeOne(r)
-			r.Done(resume.Result{Lease: l, Err: err})
+			r.Done(sideband.ResumeResult{Lease: l, Err: err})
 		})
 	}
 }
 
 // resumeOne executes r through the public interfaces of the session table. It does not call r.Done.
-func (ac *agentConn) resumeOne(r resume.Request) (tiers.Lease, error) {
-	ctx := writeorder.WithConnection(sessioninfo.WithRecord(ac.ctx, r.Client), r.Connection)
+func (ac *agentConn) resumeOne(r sideband.ResumeRequest) (tiers.Lease, error) {
+	ctx := sideband.WithConnection(sessioninfo.WithRecord(ac.ctx, r.Client), r.Connection)
 	if table, ok := ac.cfg.Sessions.(tiers.SeenSessions); ok && r.Seen > 0 {
 		return table.AttachSeen(ctx, r.Seen, r.ID, r.Password, r.Timeout, r.Disconnect)
 	}
@@ -125,7 +124,7 @@ type holder struct {
 
 // complete records the attachment if the request has succeeded, and responds to it.
 func (h *holder) complete(
-	request *protocol.Frame, a attachment, r resume.Result, arrival time.Time,
+	request *protocol.Frame, a attachment, r sideband.ResumeResult, arrival time.Time,
 ) {
 	ac := h.ac
 	a.Lease = r.Lease

@@ -13,12 +13,11 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
-	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,11 +27,11 @@ type scriptedTable struct {
 
 	start    time.Time
 	mu       sync.Mutex
-	waiting  map[tiers.SessionID]resume.Request // guarded by mu
-	detached []tiers.Lease                      // guarded by mu
+	waiting  map[tiers.SessionID]sideband.ResumeRequest // guarded by mu
+	detached []tiers.Lease                              // guarded by mu
 }
 
-func (s *scriptedTable) add(r resume.Request) {
+func (s *scriptedTable) add(r sideband.ResumeRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting[r.ID] = r
@@ -48,11 +47,11 @@ func (s *scriptedTable) AttachSeen(
 	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
 	timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
-	result := make(chan resume.Result, 1)
-	s.add(resume.Request{
+	result := make(chan sideband.ResumeResult, 1)
+	s.add(sideband.ResumeRequest{
 		Seen: seen, ID: id, Password: password, Timeout: timeout, Disconnect: cut,
-		Connection: writeorder.ConnectionOf(ctx), Client: sessioninfo.RecordOf(ctx),
-		Done: func(r resume.Result) { result <- r },
+		Connection: sideband.ConnectionOf(ctx), Client: sessioninfo.RecordOf(ctx),
+		Done: func(r sideband.ResumeResult) { result <- r },
 	})
 	r := <-result
 	return r.Lease, r.Err
@@ -74,10 +73,10 @@ func (s *scriptedTable) Close(_ context.Context, l tiers.Lease) *tiers.Pending {
 	return tiers.Completed(tiers.Receipt{Zxid: tiers.Zxid(l.Grip)}, nil)
 }
 
-// batchingTable adds resume.Table.
+// batchingTable adds sideband.BatchResumer.
 type batchingTable struct{ *scriptedTable }
 
-func (s batchingTable) AttachAll(_ context.Context, requests []resume.Request) {
+func (s batchingTable) AttachAll(_ context.Context, requests []sideband.ResumeRequest) {
 	for _, r := range requests {
 		s.add(r)
 	}
@@ -99,7 +98,7 @@ func withScriptedAgent(t *testing.T, f func(*testing.T, *scriptedAgent)) {
 	for name, batching := range map[string]bool{"batches": true, "single attaches": false} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				table := &scriptedTable{start: time.Now(), waiting: make(map[tiers.SessionID]resume.Request)}
+				table := &scriptedTable{start: time.Now(), waiting: make(map[tiers.SessionID]sideband.ResumeRequest)}
 				s := &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{
 					Sessions: table, Tier: scriptedThrottler{dropped: make(chan tiers.SessionID, 10)},
 				}}
@@ -126,7 +125,7 @@ func withScriptedAgent(t *testing.T, f func(*testing.T, *scriptedAgent)) {
 					here.Close()
 					a.ac.link.Fail(net.ErrClosed) // its reader may be waiting for quota
 					for ids := a.waiting(); len(ids) > 0; ids = a.waiting() {
-						a.request(ids[0]).Done(resume.Result{Err: tiers.ErrClosed})
+						a.request(ids[0]).Done(sideband.ResumeResult{Err: tiers.ErrClosed})
 					}
 					work.Wait()
 					if q := a.ac.quota; q.requests != 0 || q.bytes != 0 || q.sessions != 0 {
@@ -198,7 +197,7 @@ func (a *scriptedAgent) expectWaiting(want ...tiers.SessionID) {
 }
 
 // request removes a request from the table. The caller must complete it.
-func (a *scriptedAgent) request(id tiers.SessionID) resume.Request {
+func (a *scriptedAgent) request(id tiers.SessionID) sideband.ResumeRequest {
 	a.t.Helper()
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
@@ -252,7 +251,7 @@ func TestAttachesKeepTheirFieldsAndResults(t *testing.T) {
 			if x.err != nil {
 				l = tiers.Lease{}
 			}
-			r.Done(resume.Result{Lease: l, Local: x.local, Err: x.err})
+			r.Done(sideband.ResumeResult{Lease: l, Local: x.local, Err: x.err})
 			got := a.response(x.id)
 			if err := got.Err.Decode(); !errors.Is(err, x.err) {
 				t.Errorf("session %v: error = %v, want %v", x.id, err, x.err)
@@ -300,8 +299,8 @@ func TestLossOfSessionFollowsItsAttachResponse(t *testing.T) {
 			}
 		}
 		early.Disconnect(tiers.ErrSessionMoved)
-		for _, r := range []resume.Request{kept, late, early} {
-			r.Done(resume.Result{Lease: leaseOf(r.ID)})
+		for _, r := range []sideband.ResumeRequest{kept, late, early} {
+			r.Done(sideband.ResumeResult{Lease: leaseOf(r.ID)})
 			a.response(r.ID)
 		}
 		expectLoss(1, tiers.ErrSessionMoved)
@@ -316,12 +315,12 @@ func TestLossOfSessionFollowsItsAttachResponse(t *testing.T) {
 func TestAttachThatOutlastsItsConnectionIsDetached(t *testing.T) {
 	withScriptedAgent(t, func(t *testing.T, a *scriptedAgent) {
 		a.send(a.attaches(3))
-		a.request(1).Done(resume.Result{Lease: leaseOf(1)})
+		a.request(1).Done(sideband.ResumeResult{Lease: leaseOf(1)})
 		a.response(1)
 		a.conn.Close()
 		synctest.Wait()
-		a.request(2).Done(resume.Result{Err: tiers.ErrUnavailable})
-		a.request(3).Done(resume.Result{Lease: leaseOf(3)})
+		a.request(2).Done(sideband.ResumeResult{Err: tiers.ErrUnavailable})
+		a.request(3).Done(sideband.ResumeResult{Lease: leaseOf(3)})
 		synctest.Wait()
 		if got, want := a.table.detached, []tiers.Lease{leaseOf(1), leaseOf(3)}; !slices.Equal(got, want) {
 			t.Errorf("detached leases = %+v, want %+v", got, want)
@@ -354,7 +353,7 @@ func TestBatchStartsBeforeReaderWaits(t *testing.T) {
 				defer addRequests(-others)
 				a.send(a.attaches(2), frame(a))
 				a.expectWaiting(1, 2)
-				a.request(1).Done(resume.Result{Err: tiers.ErrSessionExpired})
+				a.request(1).Done(sideband.ResumeResult{Err: tiers.ErrSessionExpired})
 				if name != "for the rest of a frame" {
 					a.expectWaiting(2, 9)
 				}
@@ -401,7 +400,7 @@ func TestCloseAttachesItsSessionFirst(t *testing.T) {
 			if string(r.Password) != string(q.Password) || r.Connection.ID != q.Connection {
 				t.Errorf("request = %+v, want the fields of %+v", r, q)
 			}
-			r.Done(resume.Result{Lease: leaseOf(id), Err: failure})
+			r.Done(sideband.ResumeResult{Lease: leaseOf(id), Err: failure})
 			var response protocol.Response
 			a.receive(protocol.KindResponse, 7, &response)
 			if got, err := response.Decode(); !errors.Is(err, failure) || err == nil && got.Zxid != tiers.Zxid(id) {
@@ -429,11 +428,11 @@ func TestRateLimitsApplyToNewSessionsAndEndWithLostOnes(t *testing.T) {
 		if got := a.response(0); !errors.Is(got.Err.Decode(), tiers.ErrUnavailable) {
 			t.Errorf("open = %v, want the error of the rate limit", got.Err.Decode())
 		}
-		var holders []resume.Request
+		var holders []sideband.ResumeRequest
 		for number := range uint64(2) {
 			a.send(a.encode(protocol.KindAttach, number+1, attachOf(1)))
 			r := a.request(1)
-			r.Done(resume.Result{Lease: leaseOf(1)})
+			r.Done(sideband.ResumeResult{Lease: leaseOf(1)})
 			a.receive(protocol.KindResponse, number+1, new(protocol.AttachResponse))
 			holders = append(holders, r)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/agent/protocol"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/stall"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -97,7 +97,7 @@ func (h *heartbeat) Code(c *wire.Codec) {
 	for i, id := range h.ids {
 		response.Safe[i] = h.conn.leaseReport(tiers.SessionID(id), h.arrival)
 	}
-	if table, ok := h.conn.cfg.Sessions.(stall.Reporter); ok {
+	if table, ok := h.conn.cfg.Sessions.(sideband.StallReporter); ok {
 		response.Stalled = int64(table.WritesStalledFor())
 	}
 	response.Code(c)

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agent/protocol"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -56,7 +56,7 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	if ac.server.turns.Validates(asked.Ops) {
 		ac.submitValidated(ctx, r, asked)
 	} else {
-		r.await(writeorder.Submit(ctx, ac.tier, asked))
+		r.await(sideband.SubmitInOrder(ctx, ac.tier, asked))
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 func (ac *agentConn) submitValidated(ctx context.Context, r *request, txn tiers.Txn) {
 	b := &ac.backlog
 	b.run(func() {
-		p := writeorder.Submit(ctx, ac.tier, txn)
+		p := sideband.SubmitInOrder(ctx, ac.tier, txn)
 		if !txn.Waited && ac.throttles() {
 			b.throttled.Add(1)
 			p.Then(func(tiers.Receipt, error) { b.throttled.Add(-1) })

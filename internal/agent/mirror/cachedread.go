@@ -6,8 +6,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/agent/agentclient"
 	"github.com/strata-coord/strata/internal/lease/leasectx"
-	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/store/watch"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -154,7 +154,7 @@ func (t *Tier) isHolder(ctx context.Context, q *tiers.Query) bool {
 	if tiers.AtOrBelow(q.Path, serviceSettingsPath) && q.Want != tiers.WantParts {
 		return false
 	}
-	return leasectx.HeldBy(ctx) || requestctx.IsForClient(ctx) && t.up.HasLease(q.Session)
+	return leasectx.HeldBy(ctx) || sideband.IsForClient(ctx) && t.up.HasLease(q.Session)
 }
 
 // fallbackNeed returns how recent the cache must be to serve a read that no member can.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,8 +20,8 @@ import (
 //   - The Go callers of the process are one client, because they share memory. Their reads must
 //     include every commit that any caller has seen, whichever sessions they use.
 //   - Each session that a server holds for a remote client is a client of its own. Its reads have a
-//     context from requestctx.ForClient, and must include only what that session has seen. A busy writer
-//     therefore neither sends their reads to the member, nor stalls them during a failover.
+//     context from sideband.ForClient, and must include only what that session has seen. A busy
+//     writer therefore neither sends their reads to the member, nor stalls them during a failover.
 type marks struct {
 	all      atomic.Int64              // the highest zxid that any caller has seen
 	allFresh atomic.Pointer[freshness] // applies to all sessions; written under mu
@@ -179,7 +179,7 @@ func (m *marks) observeResumed(id tiers.SessionID, z tiers.Zxid) {
 
 // beginRead raises the mark of a Go caller's session to that of all Go callers.
 func (m *marks) beginRead(ctx context.Context, id tiers.SessionID) {
-	if id != 0 && !requestctx.IsForClient(ctx) {
+	if id != 0 && !sideband.IsForClient(ctx) {
 		m.observe(id, tiers.Zxid(m.all.Load()))
 	}
 }

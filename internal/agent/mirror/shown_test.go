@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -100,7 +100,7 @@ func TestReadIncludesWritesBeforeAnyChangeThatClientHasSeen(t *testing.T) {
 			<-time.After(time.Second)
 			ctx := t.Context()
 			if c.remote {
-				ctx = requestctx.ForClient(ctx)
+				ctx = sideband.ForClient(ctx)
 			}
 			read := func() string {
 				v, err := tier.Read(ctx, tiers.Query{Path: "/slow", Session: c.reads, Want: tiers.WantData})

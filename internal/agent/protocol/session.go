@@ -9,7 +9,7 @@ type Attach struct {
 	Timeout  int64 // nanoseconds
 	Seen     int64 // the highest zxid that the session's client has seen; 0 if unknown
 	Counts   bool  // the session is subject to rate limits; the agent retries if throttled
-	// Connection and ConnectedAt are the fields of a writeorder.Connection. ConnectedAt is 0 for a
+	// Connection and ConnectedAt are the fields of a sideband.Connection. ConnectedAt is 0 for a
 	// client's own handshake.
 	Connection  uint64
 	ConnectedAt int64

@@ -65,7 +65,7 @@ type Txn struct {
 	Caller   []Identity
 	Ops      []Op
 	Note     string
-	Trace    string // see requestctx.WithTrace
+	Trace    string // see sideband.WithTrace
 	Waits    bool
 	Lines    bool // the member may queue it if throttled: neither Waits nor Waited is set
 	// Attachment, if not 0, is the attachment of Session whose holder submitted the write. Restart

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/sys/reload"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // Format describes a YAML file that maps the names of users to credentials of type C.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // entry is one user's entry in a file.

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"

@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -148,7 +148,7 @@ func (q *request) mustWait(ctx context.Context, _ int) (bool, error) {
 		return current, err
 	}
 	// A saved state can be much older than the client's value, so fail if the result came from one.
-	_, _, err = q.isCurrent(savedstate.Withhold(ctx), q.key.path, q.key.index)
+	_, _, err = q.isCurrent(sideband.WithholdSavedState(ctx), q.key.path, q.key.index)
 	return true, err
 }
 

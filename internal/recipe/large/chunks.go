@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/restic/chunker"
 
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 )
 
 // Chunks average about 40 KiB. All writers must use the same chunking parameters; otherwise a small

@@ -3,7 +3,7 @@ package large
 import (
 	"context"
 
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"

@@ -20,7 +20,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/auth/aclcheck"
-	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
 

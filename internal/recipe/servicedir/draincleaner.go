@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/internal/recipe/steps"
+	"github.com/strata-coord/strata/internal/text/clip"
 	"github.com/strata-coord/strata/tiers"
 )
 

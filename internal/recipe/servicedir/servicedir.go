@@ -7,8 +7,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/format/servicemarker"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/servicemarker"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/cleanup"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/text/pathcheck"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )

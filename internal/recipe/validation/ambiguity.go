@@ -13,8 +13,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 func caseError(key, want string) error {

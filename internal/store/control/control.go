@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/tiers"
 )

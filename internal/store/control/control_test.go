@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 

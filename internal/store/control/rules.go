@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/tiers"
 )

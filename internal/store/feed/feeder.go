@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/savedstate"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/internal/store/paths"
 	"github.com/strata-coord/strata/tiers"
@@ -72,7 +72,7 @@ type Options struct {
 	// false if there is no such time yet.
 	Fresh func() (at time.Time, known bool)
 	// Saved, if not nil, supplies that time for a member that serves its saved state.
-	Saved savedstate.Source
+	Saved sideband.SavedStateSource
 	// Order identifies the commit history, so that a reader cannot resume with a position from an
 	// unrelated tree. Two trees with the same Order have the same state at the same position.
 	Order func() uint64
@@ -89,7 +89,7 @@ type Options struct {
 type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
-	saved   savedstate.Source // may be nil
+	saved   sideband.SavedStateSource // may be nil
 	order   func() uint64
 	resend  bool   // Options.Corrects
 	refresh func() // causes a step
@@ -256,8 +256,8 @@ func (f *Feeder) freshFor(ctx context.Context) (at time.Time, known bool) {
 	if at, known = f.fresh(); known {
 		return at, true
 	}
-	at, phase := savedstate.Of(ctx, f.saved)
-	return at, phase == savedstate.Served
+	at, phase := sideband.SavedStateOf(ctx, f.saved)
+	return at, phase == sideband.SavedServed
 }
 
 // advance reads the tree's latest changes into every subscribed subtree's stream, and returns the

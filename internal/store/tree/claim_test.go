@@ -5,25 +5,25 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func openingFor(c writeorder.Connection) tiers.Op {
+func openingFor(c sideband.Connection) tiers.Op {
 	op := openSessionOp
 	op.Data = c.Encode()
 	return op
 }
 
 func TestSupersededConnectionCannotReattach(t *testing.T) {
-	for level, want := range map[Level]error{Level2: nil, Level3: writeorder.ErrSuperseded} {
+	for level, want := range map[Level]error{Level2: nil, Level3: sideband.ErrSuperseded} {
 		d := newDriver(t)
 		d.Raise(level)
-		d.must(7, openingFor(writeorder.Connection{ID: 1}))
-		first := writeorder.Connection{ID: 1, AsOf: d.Zxid()}
+		d.must(7, openingFor(sideband.Connection{ID: 1}))
+		first := sideband.Connection{ID: 1, AsOf: d.Zxid()}
 		d.must(7, openingFor(first)) // an agent fails over
-		second := writeorder.Connection{ID: 2, AsOf: d.Zxid()}
-		d.must(7, openingFor(writeorder.Connection{ID: 2}))
+		second := sideband.Connection{ID: 2, AsOf: d.Zxid()}
+		d.must(7, openingFor(sideband.Connection{ID: 2}))
 		d.must(7, openSessionOp) // a registration that names no connection keeps the claim
 
 		restored := New()
@@ -46,7 +46,7 @@ func TestSessionConnectionIDIsStoredOnlyFromFeatureLevel3(t *testing.T) {
 		named, unnamed := newDriver(t), newDriver(t)
 		named.Raise(level)
 		unnamed.Raise(level)
-		named.must(7, openingFor(writeorder.Connection{ID: 1}))
+		named.must(7, openingFor(sideband.Connection{ID: 1}))
 		unnamed.must(7, openSessionOp)
 		sameBytes := bytes.Equal(snapshotOf(t, named.Tree), snapshotOf(t, unnamed.Tree))
 		sameSum := named.checksum() == unnamed.checksum()

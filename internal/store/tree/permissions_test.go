@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/rulepath"
+	"github.com/strata-coord/strata/internal/format/rulepath"
 	"github.com/strata-coord/strata/tiers"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/internal/writeorder"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,7 +26,7 @@ type SessionInfo struct {
 	Since      tiers.Zxid // zxid of the commit that last opened or moved it
 	AsOf       tiers.Zxid // tiers.Op.AsOf of that commit; set only for OnSessionMove
 	Ephemerals int
-	// Connection is the writeorder.Connection.ID that registered the session. Below Level3 it is
+	// Connection is the sideband.Connection.ID that registered the session. Below Level3 it is
 	// set only for OnSessionMove.
 	Connection uint64
 	// Terminating is set if the session only awaits its expiry; see Tree.Terminate.
@@ -119,7 +119,7 @@ func (c *changes) openSession(
 	if old != nil {
 		held = old.claim
 	}
-	conn, named := writeorder.Decode(op.Data)
+	conn, named := sideband.DecodeConnection(op.Data)
 	takesOver := named && c.level >= Level3 && conn.ID != held.connection
 	switch {
 	case id == 0 || op.Timeout < time.Millisecond:
@@ -127,7 +127,7 @@ func (c *changes) openSession(
 	case c.sessions.ended.has(id), old != nil && old.terminating:
 		return tiers.ErrSessionExpired
 	case takesOver && conn.AsOf != 0 && held.since > conn.AsOf:
-		return writeorder.ErrSuperseded
+		return sideband.ErrSuperseded
 	case old != nil && old.host != host && op.AsOf != 0 && old.since > op.AsOf:
 		return tiers.ErrSessionMoved
 	}

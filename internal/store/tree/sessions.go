@@ -24,7 +24,7 @@ type session struct {
 // claim records the connection that last registered a session. It is zero for the connection that
 // opened the session, which supersedes no other.
 type claim struct {
-	connection uint64     // see writeorder.Connection
+	connection uint64     // see sideband.Connection
 	since      tiers.Zxid // zxid of that connection's first registration
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/strata-coord/strata/internal/watchremoval"
+	"github.com/strata-coord/strata/internal/sideband"
 
 	"github.com/strata-coord/strata/internal/store/paths"
 	"github.com/strata-coord/strata/tiers"
@@ -126,7 +126,7 @@ func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 		h.clear(x)
 		h.disown(x)
 	}
-	watchremoval.Mark(w)
+	sideband.MarkWatchRemoval(w)
 	return true
 }
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // Detect returns the memory limit of the process in bytes: the lowest of GOMEMLIMIT and the limits

@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/datasketches-go/frequencies"
 
-	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/internal/text/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/internal/text/clip"
 	"github.com/strata-coord/strata/internal/traffic/batch"
 	"github.com/strata-coord/strata/internal/traffic/pace"
 	"github.com/strata-coord/strata/traffic"

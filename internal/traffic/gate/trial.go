@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/text/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/internal/text/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 

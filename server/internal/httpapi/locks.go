@@ -20,7 +20,6 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
@@ -255,7 +254,7 @@ func (l *Locks) survey(
 	candidates.omitStaleRoutes(ctx)
 
 	tier := tiers.As(candidates.tier, caller...)
-	found, err := locksurvey.List(ctx, tier, slices.Values(candidates.paths))
+	found, err := surveyLocks(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
 		return lockSurvey{}, withoutPath("list the locks", err)
 	}
@@ -264,7 +263,7 @@ func (l *Locks) survey(
 		return lockSurvey{}, err
 	}
 
-	describe := func(list []locksurvey.Claimant) []api.Claimant {
+	describe := func(list []lockClaimant) []api.Claimant {
 		some := []api.Claimant{}
 		for _, c := range list[:min(len(list), maxClaimants)] {
 			some = append(some, api.Claimant{

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/batch"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +23,7 @@ type lockVisibility struct {
 }
 
 // checkVisibility reads the ACLs that decide whether the given locks are hidden from t.
-func checkVisibility(ctx context.Context, t tiers.Tier, all []locksurvey.Standing) (_ lockVisibility, err error) {
+func checkVisibility(ctx context.Context, t tiers.Tier, all []lockStanding) (_ lockVisibility, err error) {
 	read := func(path string, want tiers.Want) (acl []tiers.ACL, denied bool) {
 		v, readErr := t.Read(ctx, tiers.Query{Path: path, Want: want, Prefix: true})
 		if batch.Failed(readErr) {

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -15,7 +14,7 @@ func TestVisibilityOfLocksBelowUnreadableAncestors(t *testing.T) {
 	red := tiers.Identity{Scheme: "digest", ID: "red:hash"}
 	granted := tiers.ACL{Perms: tiers.PermAll, Who: red}
 	creatable := tiers.ACL{Perms: tiers.PermCreate, Who: tiers.Anyone}
-	var locks []locksurvey.Standing
+	var locks []lockStanding
 	for _, z := range []struct {
 		path string
 		acl  []tiers.ACL
@@ -31,7 +30,7 @@ func TestVisibilityOfLocksBelowUnreadableAncestors(t *testing.T) {
 		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
 		}
-		locks = append(locks, locksurvey.Standing{Path: z.path})
+		locks = append(locks, lockStanding{Path: z.path})
 	}
 	v, err := checkVisibility(t.Context(), tiers.As(tier, red), locks)
 	if err != nil {

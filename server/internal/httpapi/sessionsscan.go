@@ -7,8 +7,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/requestctx"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,7 +42,7 @@ func (s *Sessions) respond(
 		query: q, directory: d, tier: tiers.As(d.Tier(), caller...), pathBytes: maxPathBytes,
 		directories: make(map[string]bool),
 	}
-	return scan.run(requestctx.ForClient(ctx))
+	return scan.run(sideband.ForClient(ctx))
 }
 
 // sessionScan evaluates one query at a member.

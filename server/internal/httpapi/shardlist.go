@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -91,9 +90,9 @@ func listReadableGroups(
 	}
 	required.omitStaleRoutes(ctx)
 
-	var znodes []locksurvey.Standing
+	var znodes []lockStanding
 	for _, path := range required.paths {
-		znodes = append(znodes, locksurvey.Standing{Path: path})
+		znodes = append(znodes, lockStanding{Path: path})
 	}
 	visibility, err := checkVisibility(ctx, t, znodes)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -152,9 +151,9 @@ func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 			continue
 		}
 		// Scrapers have no credentials, so a label requires every ancestor to be public too.
-		var required []locksurvey.Standing
+		var required []lockStanding
 		for path := g.path + tableSuffix; path != "/"; path = tiers.ParentPath(path) {
-			required = append(required, locksurvey.Standing{Path: path})
+			required = append(required, lockStanding{Path: path})
 		}
 		label := ""
 		if v, err := checkVisibility(ctx, tree, required); err == nil && len(v.blockers) == 0 {

@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/locksurvey"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -96,7 +95,7 @@ func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	defer cancel()
 	view := asCaller(r, tree)
 	// Hide the shard group as /v1/locks hides a lock.
-	visibility, err := checkVisibility(ctx, view.Tier(), []locksurvey.Standing{{Path: path}})
+	visibility, err := checkVisibility(ctx, view.Tier(), []lockStanding{{Path: path}})
 	if err != nil {
 		return nil, err
 	}

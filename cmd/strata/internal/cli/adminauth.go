@@ -18,7 +18,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // optionalTokenTimeout bounds the read of a local admin token that a request can do without.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // registerTLSDir adds --tls-dir, which every command that connects to a cluster has.

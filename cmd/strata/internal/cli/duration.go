@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // DurationVar is like [pflag.FlagSet.DurationVar], with the syntax of [confparse.ParseDuration].

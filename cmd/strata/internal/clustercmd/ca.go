@@ -16,9 +16,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // caRequest holds the flags of "strata ca".

@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
+	"github.com/strata-coord/strata/internal/text/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 

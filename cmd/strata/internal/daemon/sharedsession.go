@@ -7,7 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/requestctx"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -38,7 +38,7 @@ func (s *sharedSession) Session(ctx context.Context) (_ *session.Session, err er
 	}
 	if s.session == nil || s.session.Context().Err() != nil {
 		// Bypass rate limits, because throttling would make healthy instances disappear.
-		ctx = traffic.WithTag(requestctx.ForClient(ctx), "services setting")
+		ctx = traffic.WithTag(sideband.ForClient(ctx), "services setting")
 		s.session, err = s.node.NewSession(ctx, registrationTimeout)
 	}
 	return s.session, err

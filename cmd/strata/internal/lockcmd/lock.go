@@ -22,8 +22,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/procgroup"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/text/pathcheck"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -16,11 +16,11 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/datadir/transfer"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 const (

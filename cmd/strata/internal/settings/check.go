@@ -15,9 +15,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterconf"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // Read applies the configuration file, validates the settings and returns the routes. The error

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/reload"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // CheckCA is the CA file of a health check, which is reloaded when it changes. It must be loaded

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/confparse"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // readFile sets the flags that are not on the command line from a YAML file whose keys are flag

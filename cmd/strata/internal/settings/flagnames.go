@@ -8,8 +8,8 @@ import (
 	"regexp"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // flagOfField maps the fields that package server names in its errors to their flags.

@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 // checkFlags configure the health check.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/lazyre"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/lazyre"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 // maxJavaFile is the maximum size of a JAAS file, krb5.conf or password file in bytes.

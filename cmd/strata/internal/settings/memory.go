@@ -8,9 +8,9 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/sys/memlimit"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // memoryLimit is the value of --memory-limit, with the meaning of coord.Config.MemoryLimit.

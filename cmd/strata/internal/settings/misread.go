@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // Releases up to 0.6.0 read only the first token of a YAML value with a tag, an anchor or an alias:

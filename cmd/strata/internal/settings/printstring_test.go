@@ -8,7 +8,7 @@ import (
 	yamlv3 "go.yaml.in/yaml/v3"
 
 	"github.com/strata-coord/strata/internal/document"
-	"github.com/strata-coord/strata/internal/textfile"
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 func TestOrdinaryTextIsFormattedWithoutQuotes(t *testing.T) {

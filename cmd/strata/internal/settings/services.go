@@ -14,8 +14,8 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // maxServices limits the entries of the services setting.

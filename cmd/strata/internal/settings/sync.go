@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/internal/filesync"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // SyncFlags are the options of a file sync, as flags or as keys of a sync entry.

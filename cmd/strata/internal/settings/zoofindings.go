@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/text/confparse"
 )
 
 // Severity determines how a Finding affects a migration.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/store/tree"
-	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -425,7 +425,7 @@ func (x *Txn) drop(cause error) {
 // withdraw replaces a transaction that was never sent with a no-op, and fails its pipeline. Its
 // number cannot be reused, because the client already has the write ID and may query its outcome.
 func (x *Txn) withdraw() {
-	x.Txn.Pipeline.Fail(writeorder.ErrGap)
+	x.Txn.Pipeline.Fail(sideband.ErrWriteGap)
 	x.Txn, x.Pending = tiers.Txn{Request: tree.Withdrawn}, new(tiers.Pending)
 	x.size = Size(&tiers.Txn{})
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/internal/text/clip"
 )
 
 func TestTextKeepsWholeCharactersOfFirstKiB(t *testing.T) {

@@ -1,5 +1,4 @@
-// Package locksurvey lists the holders and waiters of locks, for operators.
-package locksurvey
+package httpapi
 
 import (
 	"cmp"
@@ -17,19 +16,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Standing lists the holders and waiters of one lock, as returned by [List].
-type Standing struct {
+// lockStanding lists the holders and waiters of one lock, as returned by surveyLocks.
+type lockStanding struct {
 	Path string
 	// Holders contains the exclusive holder, all current readers, or all holders of semaphore
 	// permits.
-	Holders []Claimant
-	Waiting []Claimant // in queue order
+	Holders []lockClaimant
+	Waiting []lockClaimant // in queue order
 	// Hidden is the number of holders and waiters that are omitted because their ACLs deny reading.
 	Hidden int
 }
 
-// Claimant describes a client that holds a lock or is waiting for it.
-type Claimant struct {
+// lockClaimant describes a client that holds a lock or is waiting for it.
+type lockClaimant struct {
 	Znode   string // path of the client's znode
 	Session tiers.SessionID
 	Since   time.Time // when the client requested the lock, by the Raft leader's clock
@@ -39,24 +38,24 @@ type Claimant struct {
 	Reads bool // the client requested a read lock
 }
 
-// maxClaimantName is the maximum length of Claimant.Name, in bytes.
+// maxClaimantName is the maximum length of lockClaimant.Name, in bytes.
 const maxClaimantName = 200
 
-// List finds the lock contenders among the given ephemeral znode paths, and returns the holders
-// and waiters of each lock, sorted by path. It recognizes the mutexes, read-write locks, elections
-// and semaphores of package lock, kazoo, Curator and go-zookeeper on strong and readonly routes,
-// and ignores other znodes. It reads each contender once from the member's replica, without
+// surveyLocks finds the lock contenders among the given ephemeral znode paths, and returns the
+// holders and waiters of each lock, sorted by path. It recognizes the mutexes, read-write locks,
+// elections and semaphores of package lock, kazoo, Curator and go-zookeeper on strong and readonly
+// routes, and ignores other znodes. It reads each contender once from the member's replica, without
 // contacting the leader. Errors are those of Tier.Read.
-func List(
+func surveyLocks(
 	ctx context.Context, t tiers.Tier, ephemerals iter.Seq[string],
-) ([]Standing, error) {
+) ([]lockStanding, error) {
 	s := survey{tier: tiers.Uncached(t), at: make(map[string]*lockZnodes)}
 	for path := range ephemerals {
 		if c := t.Contract(path); (c.Linearizable || c.ReplicatedZxids) && c.Sequential {
 			s.classify(path)
 		}
 	}
-	var all []Standing
+	var all []lockStanding
 	for dir, c := range s.at {
 		x, err := s.standing(ctx, dir, c)
 		if err != nil {
@@ -66,11 +65,11 @@ func List(
 			all = append(all, x)
 		}
 	}
-	slices.SortFunc(all, func(a, b Standing) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortFunc(all, func(a, b lockStanding) int { return strings.Compare(a.Path, b.Path) })
 	return all, nil
 }
 
-// survey holds the state of one call to List.
+// survey holds the state of one call to surveyLocks.
 type survey struct {
 	tier tiers.Tier
 	at   map[string]*lockZnodes // keyed by the path of the lock or semaphore
@@ -122,7 +121,7 @@ func (s *survey) znodesOf(dir string) *lockZnodes {
 }
 
 // standing reads the holders and waiters of the lock at dir.
-func (s *survey) standing(ctx context.Context, dir string, c *lockZnodes) (x Standing, err error) {
+func (s *survey) standing(ctx context.Context, dir string, c *lockZnodes) (x lockStanding, err error) {
 	x.Path = dir
 	semaphore := len(c.permits) > 0
 	if c.kazoo && len(c.queue) == 0 {
@@ -183,7 +182,7 @@ func (s *survey) exists(ctx context.Context, path string) (bool, error) {
 
 // read adds the client that owns a znode to a list of holders or waiters, or counts it as hidden if
 // the ACL denies reading. It ignores a deleted znode.
-func (s *survey) read(ctx context.Context, path string, to *[]Claimant, hidden *int) error {
+func (s *survey) read(ctx context.Context, path string, to *[]lockClaimant, hidden *int) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData, Prefix: true}
 	v, err := s.tier.Read(ctx, q)
 	if errors.Is(err, tiers.ErrNoAuth) {
@@ -196,7 +195,7 @@ func (s *survey) read(ctx context.Context, path string, to *[]Claimant, hidden *
 		return err
 	}
 	k, _ := locknames.Parse(path)
-	c := Claimant{Znode: path, Session: v.Stat.EphemeralOwner,
+	c := lockClaimant{Znode: path, Session: v.Stat.EphemeralOwner,
 		Since: time.UnixMilli(v.Stat.Ctime).UTC(), Reads: k == locknames.Reader}
 	if utf8.Valid(v.Data) {
 		c.Name = strings.ToValidUTF8(string(v.Data[:min(len(v.Data), maxClaimantName)]), "")

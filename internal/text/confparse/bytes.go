@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 // BytesFlag is a pflag.Value that stores a byte count of at most Max in Value.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/strata-coord/strata/internal/lazyre"
+	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
 var (

@@ -1,6 +1,4 @@
-// Package writeorder defines the terms that members, agents and the replicated tree share to keep
-// a session's writes in order: which failures leave a gap, and which connection may write.
-package writeorder
+package sideband
 
 import (
 	"context"
@@ -12,18 +10,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Members, agents and the replicated tree share these terms to keep a session's writes in order:
+// which failures leave a gap, and which connection may write.
+
 var (
-	// ErrGap fails a [tiers.Pipeline] after one of its writes was dropped.
-	ErrGap = fmt.Errorf("%w: the write was not applied, because an earlier write of its session may have been dropped", tiers.ErrUnavailable)
+	// ErrWriteGap fails a [tiers.Pipeline] after one of its writes was dropped.
+	ErrWriteGap = fmt.Errorf("%w: the write was not applied, because an earlier write of its session may have been dropped", tiers.ErrUnavailable)
 	// ErrSuperseded rejects a request to attach a session for a connection whose client has since
 	// connected elsewhere.
 	ErrSuperseded = fmt.Errorf("%w: its client has reconnected since", tiers.ErrSessionMoved)
 )
 
-// Dropped reports whether err means that a write may have been lost, as opposed to applied or
+// WriteDropped reports whether err means that a write may have been lost, as opposed to applied or
 // rejected. A lack of disk space and throttling are rejections, because the session must still be
 // able to delete znodes.
-func Dropped(err error) bool {
+func WriteDropped(err error) bool {
 	if err == nil || errors.Is(err, tiers.ErrNoSpace) {
 		return false
 	}
@@ -34,16 +35,16 @@ func Dropped(err error) bool {
 		errors.Is(err, tiers.ErrSessionMoved) || errors.Is(err, tiers.ErrClosed)
 }
 
-// Submit submits txn to t, and fails the transaction's pipeline if t drops it immediately. A stage
-// that drops a transaction later must fail the pipeline itself.
-func Submit(ctx context.Context, t tiers.Tier, txn tiers.Txn) *tiers.Pending {
+// SubmitInOrder submits txn to t, and fails the transaction's pipeline if t drops it immediately. A
+// stage that drops a transaction later must fail the pipeline itself.
+func SubmitInOrder(ctx context.Context, t tiers.Tier, txn tiers.Txn) *tiers.Pending {
 	p := t.Submit(ctx, txn)
 	if !p.Answered() {
 		return p
 	}
-	if _, err, _ := p.Result(); Dropped(err) && len(txn.Ops) > 0 &&
+	if _, err, _ := p.Result(); WriteDropped(err) && len(txn.Ops) > 0 &&
 		t.Contract(txn.Ops[0].Path).ReplicatedZxids {
-		txn.Pipeline.Fail(ErrGap)
+		txn.Pipeline.Fail(ErrWriteGap)
 	}
 	return p
 }
@@ -71,8 +72,8 @@ func (c Connection) Encode() []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(c.AsOf))
 }
 
-// Decode is the inverse of Connection.Encode. It returns false if b is not an encoded Connection.
-func Decode(b []byte) (Connection, bool) {
+// DecodeConnection is the inverse of Connection.Encode. It returns false for any other input.
+func DecodeConnection(b []byte) (Connection, bool) {
 	if len(b) != encodedSize {
 		return Connection{}, false
 	}

@@ -1,5 +1,4 @@
-// Package requestctx holds the properties of a request that its context carries through all tiers.
-package requestctx
+package sideband
 
 import "context"
 

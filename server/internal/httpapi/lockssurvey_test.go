@@ -1,4 +1,4 @@
-package locksurvey
+package httpapi
 
 import (
 	"slices"
@@ -14,7 +14,14 @@ const id1, id2 = "6ba7b8109dad41d180b400c04fd430c8", "7ba7b8109dad41d180b400c04f
 
 func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 	t.Parallel()
-	tier := memtier.New(memtier.Options{})
+	readonly := memtier.Full
+	readonly.Linearizable, readonly.ReplicatedZxids = false, true
+	t.Run("strong route", func(t *testing.T) { testSurvey(t, memtier.Full) })
+	t.Run("readonly route", func(t *testing.T) { testSurvey(t, readonly) })
+}
+
+func testSurvey(t *testing.T, contract tiers.Contract) {
+	tier := memtier.New(memtier.Options{Contract: contract})
 	defer tier.Close()
 	do := func(ops ...tiers.Op) {
 		t.Helper()
@@ -43,11 +50,11 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 			Data: []byte(strings.Repeat("ü", 150))})
 	}
 	gone := "/none/lock-0000000001"
-	found, err := List(t.Context(), tier, slices.Values(append(all, gone)))
+	found, err := surveyLocks(t.Context(), tier, slices.Values(append(all, gone)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	numbers := func(list []Claimant) string {
+	numbers := func(list []lockClaimant) string {
 		var text []string
 		for _, c := range list {
 			if c.Session != 7 || time.Since(c.Since).Abs() > time.Minute || len(c.Name) != 200 {
@@ -68,7 +75,7 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 		t.Errorf("found %q, want %q", got, want)
 	}
 	tier.SetUnavailable(tiers.ErrUnavailable)
-	if _, err := List(t.Context(), tier, slices.Values(all)); err == nil {
+	if _, err := surveyLocks(t.Context(), tier, slices.Values(all)); err == nil {
 		t.Error("Survey of an unavailable tier succeeded, want an error")
 	}
 }
