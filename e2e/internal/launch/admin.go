@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -17,19 +18,26 @@ import (
 // because the server would count it. If the server requires its local admin token, or shows more
 // of its status with that, Request repeats the request with the token.
 func (s *Server) Request(method, target, confirm, body string) (string, error) {
-	return s.request(method, target, confirm, body, "")
+	header := http.Header{}
+	if confirm != "" {
+		header.Set("Strata-Confirm", confirm)
+	}
+	return s.RequestWithHeader(method, target, header, body)
 }
 
-func (s *Server) request(method, target, confirm, body, token string) (string, error) {
+// RequestWithHeader is like [Server.Request], but sends any header fields.
+func (s *Server) RequestWithHeader(method, target string, header http.Header, body string) (string, error) {
+	return s.request(method, target, header, body, "")
+}
+
+func (s *Server) request(method, target string, header http.Header, body, token string) (string, error) {
 	request, err := http.NewRequest(method, "http://"+s.Admin+target, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
+	maps.Copy(request.Header, header)
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
-	}
-	if confirm != "" {
-		request.Header.Set("Strata-Confirm", confirm)
 	}
 	if body != "" {
 		request.Header.Set("Expect", "100-continue") // a refusal would interrupt the upload
@@ -47,7 +55,7 @@ func (s *Server) request(method, target, confirm, body, token string) (string, e
 	defer response.Body.Close()
 	if token == "" && (response.StatusCode == http.StatusUnauthorized || target == "/v1/status") {
 		if t, err := localtoken.Read(response.Header.Get(localtoken.Header)); err == nil {
-			return s.request(method, target, confirm, body, t.Value)
+			return s.request(method, target, header, body, t.Value)
 		}
 	}
 	content, err := io.ReadAll(response.Body)
