@@ -21,7 +21,7 @@ import (
 )
 
 // The cluster starts twice: on the release's files, and on files that the current binary has
-// written to. The first start raises its feature level, without "strata upgrade".
+// written to. The first start raises a feature level below oldestLevel, without "strata upgrade".
 func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 	forEachFixture(t, anyFixture, func(t *testing.T, w *workspace) {
 		want := maps.Clone(w.want.Znodes)
@@ -29,7 +29,7 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 		for i, when := range []string{"first start", "second start"} {
 			w.stop(members...)
 			members = w.startCluster()
-			w.checkLevel(when, oldestLevel, members...)
+			w.checkLevel(when, w.servedLevel(), members...)
 			w.checkSafeDefaults(when, members)
 			w.checkSessions(when, members)
 			w.checkEndedSessions(when, members)
@@ -37,6 +37,7 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			if w.level7 {
 				w.checkStoppedGroup(when, members)
 			}
+			w.checkHTTPLocks(when, members)
 			for _, member := range members {
 				w.awaitTree(when, member, want)
 			}
@@ -49,6 +50,10 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 		if w.level4 {
 			w.checkAllowLocks()
 			w.checkRevokedName()
+		}
+		if w.level8 {
+			w.checkCuratorRequests()
+			w.checkHTTPLockHandover()
 		}
 		if w.level7 {
 			w.checkReportedSince()

@@ -45,6 +45,8 @@ type fixture struct {
 	level6 bool
 	// level7 means that the fixture has the content of level7_test.go.
 	level7 bool
+	// level8 means that the fixture has the content of level8_test.go and fourvoters_test.go.
+	level8 bool
 	// hostNames means that the members have saved the host names that their peers advertised.
 	hostNames bool
 	// discard means that the fixture has the content of discard_test.go.
@@ -104,6 +106,11 @@ var fixtures = []*fixture{
 		level3: true, level4: true, level5: true, level6: true, level7: true, hostNames: true,
 		discard: true, savedState: true, runningGroup: true, finalized: true,
 	},
+	{
+		version: "0.12.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true, level7: true, level8: true,
+		hostNames: true, discard: true, savedState: true, runningGroup: true, finalized: true,
+	},
 }
 
 // latest is the fixture of the latest release. Only its folder has a surface.txt.
@@ -111,6 +118,10 @@ var latest = fixtures[len(fixtures)-1]
 
 // oldestLevel is the feature level to which a leader raises an older cluster.
 const oldestLevel = 7
+
+// servedLevel returns the feature level at which the fixture's clusters run until an operator
+// raises it.
+func (f *fixture) servedLevel() int { return max(f.want.Level, oldestLevel) }
 
 // parts names the two uses of each feature: before the snapshot, and in the log after it.
 var parts = []string{"early", "late"}
@@ -143,12 +154,19 @@ type expected struct {
 	MigratedZnodes   tree      `json:"migrated_znodes"`
 	FinalizedAddress string    `json:"finalized_address"`
 	FinalizedZnodes  tree      `json:"finalized_znodes"`
+
+	Level         int                   `json:"level"`      // not recorded before 0.12.0
+	HTTPLocks     map[string]storedLock `json:"http_locks"` // by path
+	FourAddresses []string              `json:"four_addresses"`
 }
 
 // ephemerals returns the paths of all ephemeral znodes.
 func (e *expected) ephemerals() (paths []string) {
 	for _, session := range slices.Concat(e.Sessions, e.Ended) {
 		paths = append(paths, session.Ephemerals...)
+	}
+	for _, held := range e.HTTPLocks {
+		paths = append(paths, held.Znode)
 	}
 	return paths
 }
@@ -158,7 +176,7 @@ func (e *expected) storedAddresses() []string {
 	others := []string{
 		e.AutoAddress, e.MigratedAddress, e.FinalizedAddress, e.Fleet.Address, e.Fleet.VoterAddress,
 	}
-	return append(others, e.Addresses...)
+	return slices.Concat(others, e.Addresses, e.FourAddresses)
 }
 
 // recountRoot sets the root's number of children to that of its recorded children. Releases up to
@@ -206,6 +224,7 @@ func TestMain(m *testing.M) {
 			f.extracted = sync.OnceValues(func() (string, error) { return f.extract(scratch) })
 		}
 		oldPrograms = sync.OnceValues(func() (oldBuild, error) { return buildOldRelease(scratch) })
+		previousBinary = sync.OnceValues(func() (string, error) { return buildPrevious(scratch) })
 		return m.Run()
 	}))
 }

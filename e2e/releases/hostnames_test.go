@@ -33,7 +33,7 @@ func TestMembersFollowHostNamesSavedByEarlierReleases(t *testing.T) {
 		}
 
 		w.advertiseNames = true
-		w.omitJoin = true
+		w.join = w.want.Addresses // no member listens there any longer
 		for _, member := range w.startMembers(w.cluster, w.want.Members, binds) {
 			w.awaitTree("after the move", member, w.want.Znodes)
 		}

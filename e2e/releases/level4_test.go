@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/jute"
@@ -174,21 +175,30 @@ const (
 // until the cluster has dropped the instance, so that only the agent's directory has it.
 func (r *recorder) recordHTTPRegistration() {
 	r.main.Must(persistent(registeredService, ""))
-	agent := r.awaitReady(r.startServer("registrar", "agent", "--dir", registrarDir))
-	_, err := agent.Request(http.MethodPut, registeredURL, "",
+	r.registerAndStop(r.awaitReady(r.startServer("registrar", "agent", "--dir", registrarDir)), r.main)
+	r.target = r.members[0]
+}
+
+// registerAndStop registers an instance at s, stops s, and waits until observer sees the deletion.
+func (r *recorder) registerAndStop(s *launch.Server, observer *zktest.Client) {
+	_, err := s.Request(http.MethodPut, registeredURL, "",
 		strings.Replace(instanceJSON, `"30s"`, `"1h"`, 1))
 	check(r.t, err)
-	r.until("the instance is registered", func() bool { return r.main.Exists(registeredService + "/i1") })
-	r.stop(agent)
-	r.target = r.members[0]
-	r.until("the instance is deleted", func() bool { return !r.main.Exists(registeredService + "/i1") })
+	r.stopRegistrar(s, observer, registeredService+"/i1")
+}
+
+// stopRegistrar stops s once observer sees the instance at path, and waits for its deletion.
+func (r *recorder) stopRegistrar(s *launch.Server, observer *zktest.Client, path string) {
+	r.until(path+" is registered", func() bool { return observer.Exists(path) })
+	r.stop(s)
+	r.until(path+" is deleted", func() bool { return !observer.Exists(path) })
 }
 
 // redateRegistration makes a stored registration appear to have been renewed just before a reboot.
 // A TTL is at most a day, so the registration has otherwise expired. The first line of its file is
 // a CRC-32, a space and a JSON object with the time of the renewal.
-func (w *workspace) redateRegistration() {
-	files, err := filepath.Glob(w.path(registrarDir + "/registrations/*.instance"))
+func (w *workspace) redateRegistration(dir string) {
+	files, err := filepath.Glob(w.path(dir + "/registrations/*.instance"))
 	if err != nil || len(files) != 1 {
 		w.t.Fatalf("stored registrations = %q, %v, want one", files, err)
 	}
@@ -207,24 +217,34 @@ func (w *workspace) redateRegistration() {
 
 func TestAgentRestoresHTTPRegistrationOfEarlierReleases(t *testing.T) {
 	forEachFixture(t, hasLevel4, func(t *testing.T, w *workspace) {
-		w.redateRegistration()
+		w.redateRegistration(registrarDir)
 		member := w.startCluster()[0]
 		w.awaitReady(w.startServer("registrar", "agent", "--dir", registrarDir))
+		w.awaitHTTPRegistration(member)
+	})
+}
 
-		want, err := decodeJSON(instanceJSON)
-		check(t, err)
-		want[0].(map[string]any)["ttl"] = "1h0m0s"
-		want[0].(map[string]any)["state"] = "passing"
-		polltest.UntilNoError(t, "a member lists the instance", pollInterval, waitTimeout, func() error {
-			body, err := member.Get(registeredURL)
-			if err != nil {
-				return err
-			}
-			got, err := decodeJSON(body)
-			if err != nil {
-				return err
-			}
-			return asError(diff("instance", got, want))
-		})
+// awaitHTTPRegistration waits until member lists the instance of registerAndStop.
+func (w *workspace) awaitHTTPRegistration(member *launch.Server) {
+	w.t.Helper()
+	w.awaitInstance(member, registeredURL, strings.Replace(instanceJSON, `"30s"`, `"1h0m0s"`, 1))
+}
+
+// awaitInstance waits until the instance at url passes, and has the fields of a JSON object.
+func (w *workspace) awaitInstance(member *launch.Server, url, fields string) {
+	w.t.Helper()
+	want, err := decodeJSON(fields)
+	check(w.t, err)
+	want[0].(map[string]any)["state"] = "passing"
+	polltest.UntilNoError(w.t, member.String()+" serves "+url, pollInterval, waitTimeout, func() error {
+		body, err := member.Get(url)
+		if err != nil {
+			return err
+		}
+		got, err := decodeJSON(body)
+		if err != nil {
+			return err
+		}
+		return asError(diff("instance", got, want))
 	})
 }

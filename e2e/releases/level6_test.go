@@ -32,8 +32,7 @@ func hasLevel6(f *fixture) bool { return f.level6 }
 // replacedDir is the parent, in each tier, of the znodes whose TTL was replaced.
 const replacedDir = "/replaced"
 
-// useReplacedTTLs creates a TTL znode in each tier, and replaces its TTL. Only Go clients can do
-// that.
+// useReplacedTTLs creates a TTL znode in each tier, and replaces its TTL through a Go client.
 func (r *recorder) useReplacedTTLs(part string) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
@@ -61,11 +60,19 @@ func (w *workspace) checkReplacedTTLs() {
 		},
 	})
 	check(w.t, err)
-	for _, prefix := range tierPrefixes {
-		for _, part := range parts {
-			if path := prefix + replacedDir + "/" + part; ttls[path] != decades {
-				w.t.Errorf("TTL of %s = %v, want %v", path, ttls[path], decades)
-			}
+
+	var paths []string
+	for _, part := range parts {
+		for _, prefix := range tierPrefixes {
+			paths = append(paths, prefix+replacedDir+"/"+part)
+		}
+		if w.level8 {
+			paths = append(paths, expiringValue(part))
+		}
+	}
+	for _, path := range paths {
+		if ttls[path] != decades {
+			w.t.Errorf("TTL of %s = %v, want %v", path, ttls[path], decades)
 		}
 	}
 }

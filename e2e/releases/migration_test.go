@@ -153,13 +153,13 @@ func (m *migration) checkZnodes(when string, want tree) {
 	}
 }
 
-// checkOldestLevel checks the feature level that the server reports.
-func (m *migration) checkOldestLevel(s *launch.Server) {
+// checkServedLevel checks the feature level that the server reports.
+func (m *migration) checkServedLevel(s *launch.Server, want int) {
 	token := m.write("admin.token", m.run("token %s/strata", m.dataDir))
 	// The command also prints the level if it fails because a higher one needs --yes.
 	r := m.try(fmt.Sprintf("upgrade --admin %s --admin-token-file %s -o json", s.Admin, token))
-	if r.stdout == "" || m.parseLevel(r.stdout) != oldestLevel {
-		m.t.Errorf("strata upgrade = %q, %v, want level %d", r.stdout, r.err, oldestLevel)
+	if r.stdout == "" || m.parseLevel(r.stdout) != want {
+		m.t.Errorf("strata upgrade = %q, %v, want level %d", r.stdout, r.err, want)
 	}
 }
 
@@ -185,8 +185,8 @@ func (m *migration) checkPhase(want string) {
 	}
 }
 
-// The releases stored these migrations at feature level 2. The restart raises the level, and leaves
-// them reversible.
+// Releases up to 0.11.0 stored these migrations at feature level 2. The restart raises that level,
+// and leaves them reversible.
 func TestMigrationOfEarlierReleasesCanBeFinalized(t *testing.T) {
 	forEachFixture(t, hasLevel5, func(t *testing.T, w *workspace) {
 		m := w.newMigration(migratedDir)
@@ -199,7 +199,7 @@ func TestMigrationOfEarlierReleasesCanBeFinalized(t *testing.T) {
 		} else {
 			m.connect().Must(persistent(protectedPath, "", protectedACL...))
 		}
-		m.checkOldestLevel(run)
+		m.checkServedLevel(run, w.servedLevel())
 		m.checkNewACLs()
 		m.checkPhase("reversible")
 		ttl := zktest.CreateTTL(migratedPath+"/ttl", decades)
@@ -229,7 +229,7 @@ func TestMigrationFinalizedByEarlierReleasesStaysFinalized(t *testing.T) {
 		serve := m.startServing("serve", "--config", m.config, "--key-file", "ca/one/strata.key")
 		m.expectCredentialRequired(serve)
 		m.checkZnodes("in strata serve", w.want.FinalizedZnodes)
-		m.checkOldestLevel(serve)
+		m.checkServedLevel(serve, w.servedLevel())
 		m.checkNewACLs()
 		m.connect().Must(zktest.CreateTTL(migratedPath+"/new-ttl", decades))
 		m.stop(serve)

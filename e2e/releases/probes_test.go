@@ -49,6 +49,11 @@ var (
 		"GET /v1/services/shop-late?meta=zone=b", "GET /v1/services/shop-late/-/settings",
 		"OPTIONS /healthz", "OPTIONS /readyz", "GET /v1/shards?health=true",
 		"GET /v1/config/values?path=/config/late&index=0&wait=1s",
+		"GET /v1/locks/openapi.yaml", "GET /v1/locks/holder?path=/locks/http-late",
+		"PUT /v1/config/value?path=/hosts/probe&ttl=1h",
+		"GET /v1/services?below=/services", "GET /v1/http_sd?below=/services",
+		"GET /v1/shards?below=/locks", "GET /v1/tree/find?below=/config/late&values=true",
+		"PUT /v1/services/probe/-/policy?policy=fail-closed",
 	}
 	memberRoutes = []string{
 		"GET /v1/disk", "GET /v1/backup", "GET /v1/backup?stale=true", "GET /v1/routes", "GET /v1/members",
@@ -94,6 +99,7 @@ var (
 		"restore backup.strata --path /undone-early --dry-run",
 		"restore backup.strata --path /undone-early",
 		"routes set /config/late=eventual --move --dry-run", "upgrade",
+		"services --below /services", "shards --below /locks",
 	}
 	// streamProbes are commands that run until they are stopped.
 	streamProbes = []string{"watch -r /config/app", "services shop-late -w", "traffic --tag probe"}
@@ -104,6 +110,9 @@ const tokenDir = "token-agent"
 
 const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "version": "1.2",
 	"weight": 0.5, "ports": {"admin": 81}, "metadata": {"team": "x"}, "load": 0.7}`
+
+// failingService is a configuration file whose only entry fails its check.
+const failingService = `services: [{name: failing, address: "192.0.2.5:80", check-command: "false"}]`
 
 // Running servers must still expose the routes, JSON fields and metrics that surface.txt lists.
 func TestServersKeepReleasedSurface(t *testing.T) {
@@ -127,7 +136,8 @@ func (p *prober) probeCluster() {
 	members := p.startCluster("--dns-listen", "127.0.0.1:0", "--four-letter-words", "*",
 		"--memory-limit", "2GiB") // some fields and metrics exist only under a limit
 	agent := p.awaitReady(p.startServer("agent",
-		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
+		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app"),
+		"--config", p.write("failing.yaml", failingService)))
 	tokenAgent := p.awaitReady(p.startServer(tokenDir,
 		"agent", "--dir", tokenDir, "--trust-loopback=false"))
 	servers := slices.Concat(members, []*launch.Server{agent, tokenAgent})
@@ -166,6 +176,9 @@ func (p *prober) probeCluster() {
 	p.until("the leader exports the metrics of the stopped shard group", func() bool {
 		return strings.Contains(p.get(leader, "/metrics"), "\nstrata_shard_shards{")
 	})
+	p.until("the agent reports its failing service", func() bool {
+		return strings.Contains(p.get(agent, "/v1/status"), `"failing_registrations"`)
+	})
 
 	routes := slices.Concat(commonRoutes, memberRoutes)
 	for _, name := range adminServerCommands {
@@ -173,6 +186,8 @@ func (p *prober) probeCluster() {
 	}
 	p.probeServer("member", leader, routes)
 	p.probeServer("agent", agent, commonRoutes)
+	p.probeHTTPLock("member", leader)
+	p.probeHTTPLock("agent", agent)
 
 	p.write("probe.yaml", "name: probe\nmessage: why\nvalues: {/config/probe: 5}\n")
 	for _, line := range commandProbes {
@@ -204,6 +219,21 @@ func (p *prober) probeCluster() {
 	p.probeRoute("member", follower, "POST /v1/leave", "leave "+name, "")
 	for _, s := range servers {
 		s.Kill()
+	}
+}
+
+// probeHTTPLock adds the routes that acquire, show, renew and release a lock. The holder's value is
+// not UTF-8, unlike that of the stored locks.
+func (p *prober) probeHTTPLock(role string, s *launch.Server) {
+	const path = "/locks/probe"
+	grant := p.probeRoute(role, s, "POST "+holderURL(path)+"&ttl=40s&wait=0s", "", "\xff")
+	p.probeRoute(role, s, "GET "+holderURL(path), "", "")
+
+	var held storedLock
+	check(p.t, json.Unmarshal([]byte(grant), &held))
+	for _, method := range []string{http.MethodPut, http.MethodDelete} {
+		response, err := held.send(s, method, path)
+		p.addRoute(role, method+" "+holderURL(path), response, err)
 	}
 }
 
@@ -358,9 +388,16 @@ func (p *prober) probeServer(role string, s *launch.Server, routes []string) {
 	}
 }
 
-func (p *prober) probeRoute(role string, s *launch.Server, route, confirm, body string, placeholders ...string) {
+// probeRoute requests a route, adds it, and returns the response.
+func (p *prober) probeRoute(role string, s *launch.Server, route, confirm, body string, placeholders ...string) string {
 	method, target, _ := strings.Cut(p.expand(route, placeholders...), " ")
 	response, err := s.Request(method, target, confirm, body)
+	p.addRoute(role, route, response, err)
+	return response
+}
+
+// addRoute adds a route and the fields of its response, unless the request has failed with err.
+func (p *prober) addRoute(role, route, response string, err error) {
 	if err != nil {
 		p.t.Log(err)
 		return

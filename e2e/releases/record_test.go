@@ -40,8 +40,12 @@ func TestRecordFixture(t *testing.T) {
 	check(t, os.Mkdir(folder, 0o755)) // A release's fixture is never replaced.
 
 	r := recorder{workspace: &workspace{fixture: f, t: t, dir: t.TempDir(), advertiseNames: true}}
-	f.want = expected{Members: []string{"one", "two", "three"}, Answers: map[string]any{}}
+	f.want = expected{
+		Members: []string{"one", "two", "three"}, Answers: map[string]any{},
+		HTTPLocks: map[string]storedLock{},
+	}
 	r.recordCluster()
+	r.recordFourVoters()
 	r.recordAutoRole()
 	r.recordPreviousVoter()
 	r.recordMigrations()
@@ -65,7 +69,7 @@ func TestRecordFixture(t *testing.T) {
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
 		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
 		finalizedDir, previousVoterDir, discardedDir, runningGroupDir, "backup.strata", version2Backup,
-		"ca", "joe.login",
+		fourDir, listingAgentDir, listingAgentConfig, "ca", "joe.login",
 	}
 	check(t, runTool("tar", append(args, r.canaryFiles()...)...))
 }
@@ -84,6 +88,7 @@ type recorder struct {
 
 func (r *recorder) recordCluster() {
 	r.run("ca --dir ca --agent web --member=one=127.0.0.1 --member=two=127.0.0.1 --member=three=127.0.0.1")
+	r.run("ca --dir ca --member=four=127.0.0.1")
 	r.run("ca --dir ca --renew --years 90")
 	r.recordRevokedName()
 	r.write("joe.login", "joe:secret\n")
@@ -104,6 +109,7 @@ func (r *recorder) recordCluster() {
 	r.recordSecuredAgent()
 	r.recordStoppedGroup()
 
+	r.want.Level = r.parseLevel(r.get(r.members[0], "/v1/upgrade"))
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
 		r.want.Addresses = append(r.want.Addresses, member.Bind)

@@ -123,6 +123,9 @@ func (r *recorder) useFeatures(part string) {
 	r.useSubtreeRestore(part)
 	r.useGrantedContainer(part)
 	r.useReplacedTTLs(part)
+	r.useExpiringValue(part)
+	r.useHTTPLock(part)
+	r.useCuratorRequests(part)
 
 	r.run("routes set /jobs-%s=eventual --yes --hide", part)
 	r.run("routes set /moved-%s=eventual --yes --move", part)

@@ -19,13 +19,12 @@ import (
 // safeDefaults is the setting without which release 0.11.0 turns off its safe defaults.
 const safeDefaults = `"safe_defaults": true`
 
-// requireSavedState checks that the stopped members have stored the keys that 0.11.0 has added.
+// requireSavedState checks that the stopped members have stored their time and their settings.
 func (r *recorder) requireSavedState() {
 	for _, name := range r.want.Members {
 		for file, want := range map[string]string{
 			"strong/stable.db": "strata/savedtime",
 			"cluster.json":     safeDefaults,
-			"strata.json":      `"founder": true`,
 		} {
 			if file = "three/" + name + "/" + file; !strings.Contains(r.read(file), want) {
 				r.t.Fatalf("%s lacks %s", file, want)

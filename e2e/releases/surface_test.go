@@ -3,6 +3,7 @@
 package releases
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -60,6 +61,7 @@ func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	w, got := newWorkspace(t, latest), surface{}
 	w.probeHelp(got, "")
 	w.probeSyncKeys(got)
+	w.probeServiceKeys(got)
 	w.probeZooCfgKeys(got)
 	for _, line := range got.missing(t, true) {
 		if !w.acceptsHidden(line) {
@@ -155,6 +157,39 @@ func (w *workspace) probeSyncKeys(s surface) {
 		s.add("key sync %s", key)
 	}
 	w.run("serve --check --config %s", w.write("sync.yaml", config))
+}
+
+// probeServiceKeys adds the keys of the entries of "services". An entry has only one check, so the
+// keys need several entries.
+func (w *workspace) probeServiceKeys(s surface) {
+	entries := []map[string]any{
+		{
+			"id": "web-1", "zone": "b", "version": "1.2", "weight": 0.5, "login": "joe.login",
+			"meta": map[string]string{"team": "x"},
+		},
+		{
+			"check-https": "/healthz", "port": map[string]int{"admin": 81}, "check-port": "admin",
+			"check-ca": "ca/one/ca.pem", "check-server-name": "web", "check-header": []string{"Host: web"},
+			"check-every": "1s", "check-timeout": "1s", "check-failures": 2, "check-passes": 2,
+			"check-mark": true,
+		},
+		{"check-grpc": true, "check-tls": true, "check-service": "api"},
+		{"check-http": "/healthz"},
+		{"check-tcp": true},
+		{"check-command": "true"},
+	}
+	for i, entry := range entries {
+		entry["name"] = fmt.Sprint("service-", i)
+		entry["address"] = freeAddr(w.t)
+		for key := range entry {
+			s.add("key services %s", key)
+		}
+	}
+	config, err := json.Marshal(map[string]any{"services": entries})
+	check(w.t, err)
+	for _, command := range []string{"serve", "agent"} {
+		w.run("%s --check --config %s", command, w.write("services.yaml", string(config)))
+	}
 }
 
 const zooCfg = `tickTime=2000

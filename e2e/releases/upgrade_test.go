@@ -60,10 +60,11 @@ func newOldWorkspace(t *testing.T) (*workspace, oldBuild) {
 	return newWorkspace(t, fixtures[i]), programs
 }
 
-// oldCluster is the cluster of oldFixture. Its members keep their addresses across restarts.
+// oldCluster is a fixture's cluster that an earlier release has started. Its members keep their
+// addresses across restarts.
 type oldCluster struct {
 	*workspace                  // runs the binary under test
-	old        *workspace       // runs oldRelease in the same directory
+	old        *workspace       // runs the earlier release in the same directory
 	members    []*launch.Server // the latest execution of each member
 	znodes     tree
 }
@@ -71,10 +72,15 @@ type oldCluster struct {
 // startOldCluster starts all members with oldRelease, which leaves their feature level unchanged.
 func startOldCluster(t *testing.T) *oldCluster {
 	w, programs := newOldWorkspace(t)
-	old := &workspace{fixture: w.fixture, t: t, dir: w.dir, program: programs.strata}
+	return w.startClusterWith(programs.strata, oldLevel)
+}
+
+// startClusterWith starts all members with an earlier release, which must serve at the given level.
+func (w *workspace) startClusterWith(program string, level int) *oldCluster {
+	old := &workspace{fixture: w.fixture, t: w.t, dir: w.dir, program: program}
 	c := &oldCluster{workspace: w, old: old, znodes: maps.Clone(w.want.Znodes)}
 	c.members = c.old.startCluster()
-	c.checkData("before the upgrade", oldLevel)
+	c.checkData("before the upgrade", level)
 	return c
 }
 
@@ -102,7 +108,7 @@ func (c *oldCluster) checkData(when string, level int) {
 // checkUpgraded checks a cluster whose members all run the binary under test.
 func (c *oldCluster) checkUpgraded() {
 	const when = "after the upgrade"
-	c.checkData(when, oldestLevel)
+	c.checkData(when, c.servedLevel())
 	c.checkEndedSessions(when, c.members)
 	c.target = c.members[0]
 	c.checkAnswers(when)

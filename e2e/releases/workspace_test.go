@@ -53,7 +53,8 @@ type workspace struct {
 
 	program        string // replaces the binary under test if it is set
 	advertiseNames bool   // members advertise "localhost" instead of their IP address
-	omitJoin       bool   // members find each other only through their directories
+	// join, if set, replaces the members' addresses in --join. They then get no --bootstrap-expect.
+	join []string
 }
 
 func newWorkspace(t *testing.T, f *fixture) *workspace {
@@ -214,8 +215,9 @@ func (w *workspace) startMember(folder, name, bind string, binds []string, flags
 	if w.advertiseNames {
 		args = append(args, "--advertise", byName(bind))
 	}
-	if w.omitJoin {
+	if w.join != nil {
 		member.Founders = nil
+		args = append(args, "--join", strings.Join(w.join, ","))
 	}
 	if w.treeOnly {
 		args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
