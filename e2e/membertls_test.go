@@ -68,7 +68,7 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 		w.check(t, m.Name+" requires TLS", c)
 	}
 	status(t, c[0], "between all members\n")
-	late := newMember(t, "late", "--bind", freePort(t), "--join", binds[0], "--key-file", keyFile)
+	late := newMember(t, "late", "--bind", freePort(t), "--join", c.binds(), "--key-file", keyFile)
 	late.Program = old
 	late.StartForTest(t)
 	until(t, "a member without a certificate logs that it is rejected", func() error {

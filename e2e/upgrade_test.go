@@ -278,7 +278,7 @@ func TestRollingUpgradeToTheNextRelease(t *testing.T) {
 	}
 
 	expectOldBinaryRejected(t, c[2], from)
-	fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
+	fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c.binds())
 	fresh.StartForTest(t)
 	if code := fresh.wait(t); code != 1 || !strings.Contains(fresh.Log(), tooOld) {
 		t.Errorf("exit code of an outdated new member = %d, want 1 and a version error:\n%s",

@@ -3,6 +3,7 @@
 package migration
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,11 +15,11 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// buildPrevious builds the previous release from the repository's history.
-func buildPrevious(t *testing.T) string {
+// buildRelease builds a release from the repository's history; see .ci/extract.
+func buildRelease(t *testing.T, version string) string {
 	dir := t.TempDir()
-	run(t, "../../.ci/extract", "previous", dir)
-	binary, err := process.Build(dir, filepath.Join(dir, "strata-previous"))
+	run(t, "../../.ci/extract", version, dir)
+	binary, err := process.Build(dir, filepath.Join(dir, "strata-"+version))
 	check(t, err)
 	return binary
 }
@@ -35,6 +36,103 @@ func (e *ensemble) restartAgents(t *testing.T, binary string, servers ...*server
 	}
 }
 
+// upgrade is a migration that starts with an earlier release, and the clients that observe it.
+type upgrade struct {
+	*ensemble
+	t            *testing.T
+	clients      *clients
+	old, current string // binaries
+	last         *server
+}
+
+func newUpgrade(t *testing.T, version string) *upgrade {
+	u := &upgrade{t: t, old: buildRelease(t, version), current: strataBinary(t)}
+	u.ensemble = newEnsemble(t, u.old, serverJars(t), layout{voters: 3})
+	u.clients = newClients(t, u.ensemble)
+	u.last = u.servers[2]
+	return u
+}
+
+// step checks that the clients see the same data before and after a change.
+func (u *upgrade) step(name string, change func()) {
+	u.t.Helper()
+	u.clients.rewrite(u.t)
+	view := u.clients.view(u.t)
+	change()
+	u.awaitAll(u.t)
+	u.clients.expect(u.t, name, view)
+}
+
+// switchTo runs a cutover or a rollback.
+func (u *upgrade) switchTo(command string) {
+	u.t.Helper()
+	u.step("the "+command, func() { u.migrate(u.t, "", command) })
+}
+
+// restart restarts the given servers together, after the cutover.
+func (u *upgrade) restart(name, binary string, servers ...*server) {
+	u.t.Helper()
+	u.step(name, func() { u.restartAgents(u.t, binary, servers...) })
+}
+
+// level returns the feature level of the migrated cluster.
+func (u *upgrade) level() int {
+	u.t.Helper()
+	var got struct{ Level int }
+	until(u.t, "strata upgrade prints the feature level", func() bool {
+		// The command also prints the level if it fails because a higher one needs --yes.
+		out, _ := exec.Command(u.binary, "upgrade", "--admin", u.last.admin, "-o", "json").Output()
+		return json.Unmarshal(out, &got) == nil && got.Level > 0
+	})
+	return got.Level
+}
+
+// expectMixedCutoverRefused checks that the commands of both releases refuse a cutover.
+func (u *upgrade) expectMixedCutoverRefused() {
+	for _, u.binary = range []string{u.old, u.current} {
+		checkRefusal(u.t, u.ensemble, u.clients, "the same release on all servers")
+	}
+}
+
+// finalizeAfterFullRestart cuts over with the earlier release, and finalizes with this build.
+func (u *upgrade) finalizeAfterFullRestart() {
+	u.restartAgents(u.t, u.old, u.servers...)
+	u.switchTo("cutover")
+	u.restart("a full restart", u.current, u.servers...)
+	u.step("the finalization", func() {
+		want := fmt.Sprintf(" %d", strong.NewestLevel)
+		if out := u.migrate(u.t, "", "finalize", "--yes"); !strings.Contains(out, want) {
+			u.t.Errorf("finalize printed %q, want the level%s", out, want)
+		}
+	})
+}
+
+// An unfinalized migration keeps its feature level and its rollback through a rolling upgrade. Each
+// release imports at its highest level, so two can cut over together only if those are equal.
+func TestMigrationOfPreviousReleaseSurvivesUpgrade(t *testing.T) {
+	u := newUpgrade(t, "previous")
+	u.switchTo("cutover")
+	imported := u.level()
+	for _, s := range u.servers {
+		u.restart("a rolling upgrade", u.current, s)
+	}
+	if got := u.level(); got != imported {
+		t.Errorf("feature level after the rolling upgrade = %d, want %d", got, imported)
+	}
+	u.restart("a downgrade", u.old, u.last)
+	u.switchTo("rollback")
+
+	// Only the last server runs the previous release.
+	if imported < int(strong.NewestLevel) {
+		u.expectMixedCutoverRefused()
+	} else {
+		u.switchTo("cutover")
+		u.binary = u.current
+		u.switchTo("rollback")
+	}
+	u.finalizeAfterFullRestart()
+}
+
 // expectOldCluster waits until "strata migrate run" on s has refused a rolling upgrade.
 func expectOldCluster(t *testing.T, s *server) {
 	t.Helper()
@@ -47,60 +145,36 @@ func expectOldCluster(t *testing.T, s *server) {
 	}
 }
 
-// Release 0.11.0 imports at feature level 2.
-func TestMigrationOfPreviousReleaseSurvivesUpgrade(t *testing.T) {
-	previous, current, jars := buildPrevious(t), strataBinary(t), serverJars(t)
-	e := newEnsemble(t, previous, jars, layout{voters: 3})
-	c, last := newClients(t, e), e.servers[2]
-	step := func(name string, change func()) {
-		t.Helper()
-		c.rewrite(t)
-		view := c.view(t)
-		change()
-		e.awaitAll(t)
-		c.expect(t, name, view)
-	}
-	switchTo := func(command string) {
-		t.Helper()
-		step("the "+command, func() { e.migrate(t, "", command) })
-	}
+// Release 0.11.0 imports at feature level 2. Both remedies of the refusal keep the rollback
+// possible.
+func TestMigrationBelowOldestLevelRefusesRollingUpgrade(t *testing.T) {
+	u := newUpgrade(t, "0.11.0")
+	u.restartAgents(t, u.current, u.last)
+	u.expectMixedCutoverRefused()
+	u.restartAgents(t, u.old, u.last)
+	u.switchTo("cutover")
 
-	e.restartAgents(t, current, last)
-	for _, e.binary = range []string{previous, current} {
-		checkRefusal(t, e, c, "the same release on all servers")
-	}
-	e.restartAgents(t, previous, last)
-	switchTo("cutover")
-
-	step("a refused rolling upgrade", func() {
-		e.restartAgents(t, current, last)
-		expectOldCluster(t, last)
+	u.step("a refused rolling upgrade", func() {
+		u.restartAgents(t, u.current, u.last)
+		expectOldCluster(t, u.last)
 		// Without this file, the directory looks like an import that has never been started.
-		check(t, os.RemoveAll(last.file("strata/alive")))
-		e.restartAgents(t, current, last)
-		expectOldCluster(t, last)
-		e.restartAgents(t, previous, last)
+		check(t, os.RemoveAll(u.last.file("strata/alive")))
+		u.restartAgents(t, u.current, u.last)
+		expectOldCluster(t, u.last)
+		u.restartAgents(t, u.old, u.last)
 	})
-	step("a raise by the previous release", func() {
+	u.step("a raise by the earlier release", func() {
 		until(t, "the level is raised", func() bool {
-			return exec.Command(previous, "upgrade", "--yes", "--admin", last.admin).Run() == nil
+			return exec.Command(u.old, "upgrade", "--yes", "--admin", u.last.admin).Run() == nil
 		})
 	})
-	step("a rolling upgrade", func() { e.restartAgents(t, current, last) })
-	switchTo("rollback")
+	u.restart("a rolling upgrade", u.current, u.last)
+	u.switchTo("rollback")
 
-	e.restartAgents(t, previous, last)
-	switchTo("cutover")
-	step("a full restart", func() { e.restartAgents(t, current, e.servers...) })
-	switchTo("rollback")
+	u.restartAgents(t, u.old, u.last)
+	u.switchTo("cutover")
+	u.restart("a full restart", u.current, u.servers...)
+	u.switchTo("rollback")
 
-	e.restartAgents(t, previous, e.servers...)
-	switchTo("cutover")
-	step("a full restart", func() { e.restartAgents(t, current, e.servers...) })
-	step("the finalization", func() {
-		want := fmt.Sprintf(" %d", strong.NewestLevel)
-		if out := e.migrate(t, "", "finalize", "--yes"); !strings.Contains(out, want) {
-			t.Errorf("finalize printed %q, want the level%s", out, want)
-		}
-	})
+	u.finalizeAfterFullRestart()
 }
