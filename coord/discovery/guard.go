@@ -44,21 +44,31 @@ func (l *loss) wasUnready(s *settings) bool {
 	return i != nil && !i.Ready() && (!l.instance.Ready() || !i.Since.After(l.at))
 }
 
-// guard decides which lost instances callers use (ADR 47). It treats every removal as a loss until
-// the member supplies its own list, which omits the removals that clients requested. It has no
-// clock, and belongs to the watcher's goroutine.
+// guard decides which lost instances callers use (ADR 47). It has no clock, and belongs to the
+// watcher's goroutine.
 //
-// A closed session is mistaken for an expired one in two cases. If the member is unreachable, or
-// the service is in a custom tier, there is no such list, so every instance that disappears without
-// draining counts as lost. After a member catches up from a Raft snapshot, the instances that
-// closed their sessions meanwhile count as lost too.
+// An instance is lost if it disappears without a request from its client, as when its session
+// expires. A partition can expire the sessions of healthy instances, so the rule is: if a loss
+// leaves a service without a ready instance, callers keep using the ones that were lost within
+// lossWindow before it. [KeepLost] extends that to the loss of a large fraction.
 //
-// Conversely, a watcher may find no lost instance if its member joined the cluster after the
-// sessions expired, or was down or partitioned from before the instances registered until after
-// they expired. The same holds after the service has moved to another tier, and for a watcher that
-// starts after the expiry while no member is reachable. It also holds for a new watcher if an
-// unhealthy ZooKeeper client without "since" in its data expired more than 4 seconds after the
-// ready ones.
+// A watch event does not show why an instance has disappeared. The guard therefore treats every
+// removal as a loss, until the member supplies its own list of losses. The result is only as exact
+// as that list.
+//
+// A deliberate removal counts as a loss in these cases, unless the instance was drained first:
+//
+//   - There is no list, because the member is unreachable or the service is in a custom tier.
+//   - The member has caught up from a Raft snapshot, which does not show how a session has ended.
+//
+// A loss can be missed in these cases:
+//
+//   - The member has not observed it: it joined the cluster after the sessions expired, or was down
+//     or partitioned from before the instances registered until after they expired.
+//   - The service has since moved to another tier.
+//   - The watcher starts after the expiry, while no member is reachable.
+//   - The watcher starts after the expiry, and an unhealthy ZooKeeper client without "since" in its
+//     data expired more than minSilence after the ready instances.
 type guard struct {
 	fraction    float64
 	losses      []*loss // oldest first

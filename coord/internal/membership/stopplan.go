@@ -72,20 +72,24 @@ func planStop(self string, mode StopMode, peers []stopPeer) stopStep {
 	if mode == DemoteSelf && voters > 1 {
 		return planOwnDemotion(self, peers[:own], voters, absent)
 	}
-	inTail := func(i int) bool {
-		return mode == InferScaleDown && lastServing >= 0 && i > lastServing
+
+	// The tail is peers[tailStart:]: the members after the last voter that is staying, which a
+	// scale-down may be removing. It is empty in other modes, or if no voter is staying.
+	tailStart := len(peers)
+	if mode == InferScaleDown && lastServing >= 0 {
+		tailStart = lastServing + 1
 	}
 	for i, p := range peers[:own] {
 		switch {
 		case p.serves():
 		case p.state == stateDown:
 			return stopStep{wait: fmt.Sprintf("member %s is unavailable", p.name)}
-		case !inTail(i):
+		case i < tailStart: // this member will return, so wait for it
 			return stopStep{wait: fmt.Sprintf("member %s is restarting first", p.name)}
 		}
 	}
-	if inTail(own) {
-		tail := slices.DeleteFunc(slices.Clone(peers[lastServing+1:]),
+	if own >= tailStart {
+		tail := slices.DeleteFunc(slices.Clone(peers[tailStart:]),
 			func(p stopPeer) bool { return !p.votes })
 		if len(tail) > 1 || voters%2 == 0 {
 			return stopStep{demote: nextDemotion(tail)}

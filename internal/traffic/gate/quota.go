@@ -88,10 +88,15 @@ func (s *quota) recount(age time.Duration) int {
 	return int(s.known.Load())
 }
 
-// exceeds reserves one more watch or session, and reports whether the total is now above the limit.
-func (s *quota) exceeds() bool {
+// reserve counts one more watch or session, and reports whether the total is within the limit. A
+// [Trial] uses it instead of TryAcquire, because a trial delays nothing: the request runs either
+// way.
+func (s *quota) reserve() (fits bool) {
 	s.recount(maxCountAge)
-	return int(s.known.Add(1)) > s.limit && s.recount(0) > s.limit
+	if int(s.known.Add(1)) <= s.limit {
+		return true
+	}
+	return s.recount(0) <= s.limit // the cached count includes those that have ended since
 }
 
 // TryAcquire implements slotPool.

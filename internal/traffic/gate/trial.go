@@ -86,7 +86,7 @@ func (t *Trial) Add(x *traffic.Request) {
 func (t *Trial) wouldThrottle(x *traffic.Request) bool {
 	m := t.meter
 	if x.Op == traffic.OpConnect {
-		return m.sessions.exceeds()
+		return !m.sessions.reserve()
 	}
 	for len(t.inFlight) > 0 && !t.inFlight[0].After(x.At) {
 		t.inFlight = t.inFlight[1:]
@@ -94,7 +94,7 @@ func (t *Trial) wouldThrottle(x *traffic.Request) bool {
 	if n := m.limit.Concurrent; n > 0 && len(t.inFlight) >= n ||
 		m.bytes != nil && m.bytes.TokensAt(x.At) < 0 ||
 		m.rate != nil && !m.rate.AllowN(x.At, 1) ||
-		m.watches != nil && x.Watch && m.watches.exceeds() {
+		m.watches != nil && x.Watch && !m.watches.reserve() {
 		return true
 	}
 	if m.bytes != nil {
