@@ -149,7 +149,7 @@ func testReadDuringRecovery(t *testing.T, outage time.Duration) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &hookedLog{eventLog: eventLog{id: s.ID()}}
+		w := &hookedLog{id: s.ID()}
 		watch := func(path string) *tiers.Pending {
 			spec := &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
 			return a.Tier().Follow(context.Background(),

@@ -164,7 +164,7 @@ func (m *member) quorumErr() error {
 		return errNoQuorum
 	}
 	self := membership.Peer{
-		Member: membership.Member{Name: m.cfg.Name}, Identity: m.affiliation.Identity(),
+		Name: m.cfg.Name, Identity: m.affiliation.Identity(),
 	}
 	demoted := membership.RankOf(m.strong.Registered(), self) == strong.RankReplica
 	if m.cfg.Role == Voter && !m.hasVote() && !demoted {

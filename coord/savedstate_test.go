@@ -41,11 +41,11 @@ type savedCluster struct {
 func runSavedCluster(t *testing.T, f func(t *testing.T, c savedCluster)) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := savedCluster{t: t}
-		c.Cluster = seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
-			cfg.InitialRoutes = append(coord.DefaultRoutes(),
-				coord.Route{Prefix: "/bounded", Tier: coord.TierReadonly, MaxStaleness: time.Minute})
-		}))
+		c := savedCluster{t: t,
+			Cluster: seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+				cfg.InitialRoutes = append(coord.DefaultRoutes(),
+					coord.Route{Prefix: "/bounded", Tier: coord.TierReadonly, MaxStaleness: time.Minute})
+			}))}
 		c.put("/config/limit", "1")
 		f(t, c)
 	})

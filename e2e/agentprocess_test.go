@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // binds returns the members' addresses in the format of --members.
@@ -28,10 +26,10 @@ func startAgent(t *testing.T, members cluster, args ...string) *member {
 // startAgentAt starts an agent that connects to a comma-separated list of addresses.
 func startAgentAt(t *testing.T, members string, args ...string) *member {
 	t.Helper()
-	a := &member{Server: launch.Server{
+	a := &member{
 		Name: "agent", Program: binary,
 		Args: slices.Concat([]string{"agent", "--members", members}, freeListeners, args),
-	}}
+	}
 	a.StartForTest(t)
 	a.waitReady(t)
 	return a

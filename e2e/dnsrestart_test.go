@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
-
-	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // TestHAProxyKeepsServersAcrossAgentRestarts runs the HAProxy configuration in
@@ -68,8 +66,8 @@ func TestHAProxyKeepsServersAcrossAgentRestarts(t *testing.T) {
 		if agent.Running() {
 			agent.signal(t, sig)
 		}
-		agent = &member{Server: launch.Server{Name: "agent", Program: binary, Args: slices.Concat(
-			[]string{"agent", "--members", one.Bind, "--dns-listen", agentDNS}, freeListeners, args)}}
+		agent = &member{Name: "agent", Program: binary, Args: slices.Concat(
+			[]string{"agent", "--members", one.Bind, "--dns-listen", agentDNS}, freeListeners, args)}
 		agent.StartForTest(t)
 	}
 	haproxy := startDaemon(t, "haproxy", "-db", "-f", dnsManualFile(t, "/etc/haproxy/haproxy.cfg"))

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
-
-	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // testLibraryLock has four contenders on two connections acquire the library's lock repeatedly.
@@ -182,7 +180,7 @@ func testWatches(t *testing.T, p clientPair) {
 
 func testACLs(t *testing.T, p clientPair) {
 	path := p.root + "/acl"
-	owner := connect(t, 10*time.Second, &member{Server: launch.Server{ZK: p.a.Server()}})
+	owner := connect(t, 10*time.Second, &member{ZK: p.a.Server()})
 	authenticate(t, owner, "bob:secret")
 	if _, err := owner.Create(path, []byte("x"), 0, zk.AuthACL(zk.PermAll)); err != nil {
 		t.Fatal(err)

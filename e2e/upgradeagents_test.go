@@ -13,7 +13,6 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -49,10 +48,10 @@ func rollWithAgents(t *testing.T, old string, agentsFirst bool) {
 	members := startRelease(t, old, "--key-file", filepath.Join(dir, "all/strata.key"),
 		"--member-tls-cert", filepath.Join(dir, "all/cert.pem"))
 	startOldAgent := func(name, upstream string, args ...string) *member {
-		a := &member{Server: launch.Server{Name: name, Program: old, Args: append([]string{
+		a := &member{Name: name, Program: old, Args: append([]string{
 			"agent", "--members", upstream, "--zk-listen", freePort(t), "--admin-listen", freePort(t),
 			"--dir", t.TempDir(), "--member-tls-cert", filepath.Join(dir, name, "cert.pem"),
-		}, args...)}}
+		}, args...)}
 		a.StartForTest(t)
 		a.waitReady(t)
 		return a

@@ -244,7 +244,7 @@ func TestClientFindsItsWritesAtAnotherMemberAfterOutage(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.Crash(2)
-		for _, name := range strings.Split("abcdefgh", "") {
+		for name := range strings.SplitSeq("abcdefgh", "") {
 			s.Isolate(1)
 			<-time.After(20 * time.Second)
 			s.register(t, 0, name)

@@ -122,7 +122,7 @@ func TestListenRejectsInvalidAuthConfig(t *testing.T) {
 		"invalid super digest": func(c *testConfig) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
 	} {
 		ts := newTestServer(t)
-		cfg := testConfig{Config: zkcompat.Config{Listen: stubListener{}, Tier: ts.sessions.Tier(), Sessions: ts.sessions}}
+		cfg := testConfig{Listen: stubListener{}, Tier: ts.sessions.Tier(), Sessions: ts.sessions}
 		o(&cfg)
 		if _, err := cfg.listen(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Listen() = %v, want an error containing %q", err, want)

@@ -104,8 +104,8 @@ func newCertFiles(t testing.TB, a *authority, clients *authority) *certFiles {
 	t.Helper()
 	dir := t.TempDir()
 	f := &certFiles{t: t,
-		CertificateFiles: zkcompat.CertificateFiles{Cert: filepath.Join(dir, "cert.pem"),
-			Key: filepath.Join(dir, "key.pem")}}
+		Cert: filepath.Join(dir, "cert.pem"),
+		Key:  filepath.Join(dir, "key.pem")}
 	f.replace(a.sign(100, pkix.Name{CommonName: "server"}))
 	if clients != nil {
 		f.CA = filepath.Join(dir, "ca.pem")

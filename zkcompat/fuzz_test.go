@@ -66,10 +66,10 @@ func FuzzListener(f *testing.F) {
 	tier := memtier.New(memtier.Options{})
 	sessions := memtier.NewSessions(tier, 50*time.Millisecond, time.Minute)
 	l := newPipeListener()
-	cfg := testConfig{Config: zkcompat.Config{
+	cfg := testConfig{
 		Listen: l, Tier: sessions.Tier(), Sessions: sessions, MaxFrame: 64 << 10,
 		Logger: slog.New(slog.DiscardHandler),
-	}}
+	}
 	withSASL(&cfg)
 	server, err := cfg.listen()
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 // FuzzUnifiedListener sends arbitrary bytes to a port that serves both TLS and plaintext. The
@@ -31,8 +30,8 @@ func FuzzUnifiedListener(f *testing.F) {
 	tier := memtier.New(memtier.Options{})
 	sessions := memtier.NewSessions(tier, 50*time.Millisecond, time.Minute)
 	l := newPipeListener()
-	cfg := testConfig{Config: zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions,
-		Logger: slog.New(slog.DiscardHandler)}}
+	cfg := testConfig{Listen: l, Tier: sessions.Tier(), Sessions: sessions,
+		Logger: slog.New(slog.DiscardHandler)}
 	withUnifiedTLS(newCertFiles(f, ca, nil).load().Config())(&cfg)
 	server, err := cfg.listen()
 	if err != nil {

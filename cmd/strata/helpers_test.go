@@ -94,7 +94,7 @@ func startAgent(t *testing.T, args ...string) (addrs map[string]string, stop fun
 		t.Fatalf("agent printed %q and exited with %d, want a ready line", lines.Text(), <-exited)
 	}
 	addrs = make(map[string]string)
-	for _, word := range strings.Fields(lines.Text()) {
+	for word := range strings.FieldsSeq(lines.Text()) {
 		name, value, _ := strings.Cut(word, "=")
 		addrs[name] = value
 	}

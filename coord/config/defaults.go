@@ -49,8 +49,8 @@ func unshare(v reflect.Value, ancestors map[any]reflect.Value) {
 	}
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			unshare(v.Field(i), ancestors)
+		for _, field := range v.Fields() {
+			unshare(field, ancestors)
 		}
 	case reflect.Pointer:
 		original := v.Interface()

@@ -120,8 +120,7 @@ func setVariables(
 		}
 		opts.Environment = map[string]string{name: values[name]}
 		one := env.ParseWithOptions(reflect.New(reflect.TypeOf(into).Elem()).Interface(), opts)
-		var wrong env.ParseError
-		if errors.As(one, &wrong) {
+		if wrong, ok := errors.AsType[env.ParseError](one); ok {
 			text := fmt.Sprintf("want %v, found %.40q", wrong.Type, values[name])
 			if strings.HasSuffix(wrong.Type.String(), "time.Duration") { // also in a pointer, slice or map
 				text += ": use a number with a unit of ms, s, m, h or d, such as 30s"

@@ -33,7 +33,7 @@ func Recursive() Option { return func(o *options) { o.recursive = true } }
 
 // optionsOf combines the options of an operation on the znode at path.
 func optionsOf(path string, opts ...Option) options {
-	o := options{condition: condition{path: path, version: tiers.AnyVersion}}
+	o := options{path: path, version: tiers.AnyVersion}
 	for _, f := range opts {
 		f(&o)
 	}

@@ -27,8 +27,7 @@ func ExampleTxn() {
 	fmt.Println(err)
 
 	_, err = txn.Commit(ctx, node) // the job is no longer pending
-	var failed *data.TxnError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*data.TxnError](err); ok {
 		fmt.Println(failed.Index, failed.Err)
 	}
 	// Output:

@@ -270,9 +270,8 @@ func (m *modelTier) write(build func(*modelWrite)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last := m.history[m.latest()]
-	w := modelWrite{zxid: m.latest() + 1, intN: m.intN, modelCommit: modelCommit{
-		at: time.Now(), state: maps.Clone(last.state), hidden: maps.Clone(last.hidden),
-	}}
+	w := modelWrite{zxid: m.latest() + 1, intN: m.intN,
+		at: time.Now(), state: maps.Clone(last.state), hidden: maps.Clone(last.hidden)}
 	build(&w)
 	if len(w.ops) > 0 {
 		m.history = append(m.history, w.modelCommit)

@@ -84,10 +84,9 @@ type curatorInstance struct {
 }
 
 func curatorOf(i *Instance, host string, port int, service string, born time.Time) any {
-	c := &curatorInstance{Name: service, ID: i.ID, curator: curator{
+	c := &curatorInstance{Name: service, ID: i.ID,
 		Address: host, Port: &port, RegisteredAt: born.UnixMilli(), ServiceType: "DYNAMIC",
-		Payload: json.RawMessage("null"),
-	}}
+		Payload: json.RawMessage("null")}
 	if ssl, ok := i.Ports[sslPort]; ok {
 		c.SSLPort = &ssl
 	}

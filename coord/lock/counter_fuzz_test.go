@@ -19,7 +19,7 @@ func FuzzDecodeCount(f *testing.F) {
 			}
 			return
 		}
-		c := &Counter{queue{options: options{curator: curator}}}
+		c := &Counter{queue{curator: curator}}
 		again, err := c.encode(n)
 		if err != nil {
 			t.Fatalf("decodeCount(%q) = %d, but encoding that value failed: %v", data, n, err)

@@ -51,8 +51,7 @@
 // change. When the lock is lost, the cause of its context is a [*LostError], which contains the
 // reason and a timeline of the preceding events:
 //
-//	var lost *lock.LostError
-//	if errors.As(context.Cause(held.Context()), &lost) {
+//	if lost, ok := errors.AsType[*lock.LostError](context.Cause(held.Context())); ok {
 //		log.Print(lost.Story())
 //	}
 //

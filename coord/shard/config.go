@@ -125,9 +125,9 @@ func (c *Config) memberConfig(path string) (*sharding.Config, error) {
 	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, time.Minute)
 	c.HandoverTimeout = cmp.Or(c.HandoverTimeout, 5*time.Second)
 	r := &sharding.Config{
-		Group: sharding.Group{Path: path, Spec: sharding.Spec{
+		Path: path, Spec: sharding.Spec{
 			Shards: c.Spec.Shards, Secondaries: c.Spec.Secondaries, Hash: sharding.HashName,
-		}},
+		},
 		Health: sharding.Health{Check: c.Healthy, Interval: c.HealthInterval},
 		Logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)).With("group", path),
 		Self: sharding.Record{

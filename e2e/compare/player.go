@@ -58,7 +58,7 @@ const firstProbe = 0x40000000
 // Play creates the znode root and runs s below it. It returns an error only if the story cannot be
 // run.
 func (p *Player) Play(s *Story, root string) (*Transcript, error) {
-	pl := &storyRun{Player: p, variables: variables{root: root, marks: map[string]int64{}},
+	pl := &storyRun{Player: p, root: root, marks: map[string]int64{},
 		conns: map[string]*clientConn{}, opened: map[string]jute.ConnectResponse{}, probe: firstProbe}
 	pl.Transcript = Transcript{Root: root, From: time.Now().UnixMilli(),
 		sessions: map[int64]string{0: "none"},

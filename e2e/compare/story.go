@@ -89,7 +89,7 @@ func expand(head string, body []string) ([]Story, error) {
 		}
 		var next []string
 		for _, t := range texts {
-			for _, v := range strings.Fields(values) {
+			for v := range strings.FieldsSeq(values) {
 				next = append(next, strings.ReplaceAll(t, "{"+name+"}", v))
 			}
 		}
@@ -99,7 +99,7 @@ func expand(head string, body []string) ([]Story, error) {
 	for _, t := range texts {
 		name, rest, _ := strings.Cut(t, "\n")
 		s := Story{Name: name}
-		for _, l := range strings.Split(rest, "\n") {
+		for l := range strings.SplitSeq(rest, "\n") {
 			line, err := ParseLine(l)
 			if err != nil {
 				return nil, fmt.Errorf("story %q: %q: %w", name, l, err)

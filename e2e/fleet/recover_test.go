@@ -83,9 +83,9 @@ func (x *instance) await(t *testing.T, path string) (body string) {
 func startFleet(t *testing.T) (voters, others []*instance) {
 	all, join := make([]*instance, 5), []string(nil)
 	for i := range all {
-		all[i] = &instance{settings: settings{
+		all[i] = &instance{
 			Dir: filepath.Join(t.TempDir(), "data"), Bind: must(t, ports.Free), Probe: must(t, ports.Free),
-		}}
+		}
 		join = append(join, all[i].Bind)
 	}
 	for _, x := range all {

@@ -86,7 +86,7 @@ func lock() jute.NodeOp {
 // populate writes the znodes and sessions that all later snapshots contain.
 func (w *workload) populate() {
 	c, alice, readOnly := w.writer, zktest.ACL(31, "digest", aliceDigest), zktest.ACL(1, "world", "anyone")
-	for _, path := range strings.Fields(`/a /m /z /acl /acl/changed /acl/changed/child /app /app/empty
+	for path := range strings.FieldsSeq(`/a /m /z /acl /acl/changed /acl/changed/child /app /app/empty
 		/bulk /config /config/topics /config/topics/orders /drained /kinds /kinds/plain /kinds/plain/c
 		/limited /locks /queue /services /services/api /visits /m/again /m/again/c`) {
 		c.Must(persistent(path, ""))

@@ -133,7 +133,7 @@ func publishCheckout(t *testing.T) {
 func moduleZip(t *testing.T, version string) []byte {
 	t.Helper()
 	args := []string{"ls-files", "-z", "."}
-	for _, nested := range strings.Fields(run(t, checkout, "git", "ls-files", "*/go.mod")) {
+	for nested := range strings.FieldsSeq(run(t, checkout, "git", "ls-files", "*/go.mod")) {
 		args = append(args, ":!"+path.Dir(nested))
 	}
 	var b bytes.Buffer

@@ -47,9 +47,9 @@ var (
 
 var variations = []variation{
 	{name: "observer, no admin API",
-		layout: layout{voters: 2, observers: 1, flags: withFlags("--admin-listen=")}},
+		voters: 2, observers: 1, flags: withFlags("--admin-listen=")},
 	{name: "AdminServer on the admin port",
-		layout: layout{voters: 1, lines: "admin.serverPort=ADMIN_PORT\n"}},
+		voters: 1, lines: "admin.serverPort=ADMIN_PORT\n"},
 	{
 		name: "admin port taken", layout: standalone, refusal: "--admin-listen",
 		prepare: func(t *testing.T, e *ensemble) {
@@ -59,7 +59,7 @@ var variations = []variation{
 		},
 	},
 	{
-		name: "UDP port taken", layout: layout{voters: 2}, refusal: "UDP: the member's address",
+		name: "UDP port taken", voters: 2, refusal: "UDP: the member's address",
 		prepare: func(t *testing.T, e *ensemble) {
 			c, err := net.ListenPacket("udp", e.servers[1].quorum)
 			check(t, err)
@@ -68,59 +68,59 @@ var variations = []variation{
 	},
 	{
 		name: "unreachable advertised address", refusal: "cannot reach the member of server.",
-		layout: layout{voters: 2, flags: func(t *testing.T, _ *server) []string {
+		voters: 2, flags: func(t *testing.T, _ *server) []string {
 			return []string{"--advertise", freeAddr(t)}
-		}},
+		},
 	},
 	{
 		name: "little disk space", refusal: "free some space",
-		layout: layout{voters: 1, flags: withFlags("--disk-reserve", fmt.Sprint(int64(1)<<60))},
+		voters: 1, flags: withFlags("--disk-reserve", fmt.Sprint(int64(1)<<60)),
 	},
 	{
 		name: "large znode", prepare: createLarge, refusal: "--max-frame",
-		layout: layout{voters: 1, jvm: bigBuffer, lines: "jute.maxbuffer=3145728\n"},
+		voters: 1, jvm: bigBuffer, lines: "jute.maxbuffer=3145728\n",
 	},
 	{
 		name: "large znode with --max-frame", prepare: createLarge,
-		layout: layout{voters: 1, jvm: bigBuffer, flags: withFlags("--max-frame", "3145728")},
+		voters: 1, jvm: bigBuffer, flags: withFlags("--max-frame", "3145728"),
 	},
-	{name: "dynamic configuration", layout: layout{voters: 2, lines: "reconfigEnabled=true\n"}},
+	{name: "dynamic configuration", voters: 2, lines: "reconfigEnabled=true\n"},
 	{name: "Java properties syntax",
-		layout: layout{voters: 1, lines: "snapCount: 1000\n4lw.commands.whitelist srvr, ruok,\n"}},
-	{name: "unknown key", layout: layout{voters: 1, lines: "mystery=1\n"},
+		voters: 1, lines: "snapCount: 1000\n4lw.commands.whitelist srvr, ruok,\n"},
+	{name: "unknown key", voters: 1, lines: "mystery=1\n",
 		refusal: `--accept "mystery"`},
-	{name: "accepted key", layout: layout{voters: 1, lines: "mystery=1\n",
-		flags: withFlags("--accept", "mystery")}},
+	{name: "accepted key", voters: 1, lines: "mystery=1\n",
+		flags: withFlags("--accept", "mystery")},
 	{
 		name: "digestAlg differs from the ACLs", refusal: "--digest-algorithm",
-		layout: layout{voters: 1, flags: withFlags("--digest-algorithm", "SHA-256")},
+		voters: 1, flags: withFlags("--digest-algorithm", "SHA-256"),
 	},
 	{name: "digest mismatch", layout: standalone, prepare: alterLog("value-bbb"), refusal: "digest"},
 	{
-		name: "diverged data", layout: layout{voters: 3, jvm: noDigests},
+		name: "diverged data", voters: 3, jvm: noDigests,
 		prepare: alterLog("value-bbb"),
 		refusal: `"/app/open" has other data, ACLs or versions); server.1 disagrees with the majority`,
 	},
 	{
-		name: "diverged ACL", layout: layout{voters: 2}, prepare: alterLog("user-bbb"),
+		name: "diverged ACL", voters: 2, prepare: alterLog("user-bbb"),
 		refusal: `"/app/secret" has other data, ACLs or versions); no majority agrees`,
 	},
 	{
 		name: "stop command fails", fails: "cutover", cause: "no such unit",
-		layout: layout{voters: 1, flags: withFlags("--stop-command", "echo no such unit; exit 5")},
+		voters: 1, flags: withFlags("--stop-command", "echo no such unit; exit 5"),
 	},
 	{
 		name: "Strata fails to start", fails: "cutover", cause: "--sasl-users",
-		layout: layout{voters: 3, flags: func(t *testing.T, s *server) []string {
+		voters: 3, flags: func(t *testing.T, s *server) []string {
 			users := s.file("users")
 			check(t, os.WriteFile(users, []byte("user: password\n"), 0o600))
 			return []string{"--sasl-users", users, "--stop-command",
 				"rm " + users + "; sh " + s.file("stop")}
-		}},
+		},
 	},
 	{
 		name: "ZooKeeper fails to start", fails: "rollback", cause: "exit status 5",
-		layout: layout{voters: 3, flags: withFlags("--start-command", "exit 5")},
+		voters: 3, flags: withFlags("--start-command", "exit 5"),
 	},
 }
 

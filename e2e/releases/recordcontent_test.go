@@ -39,7 +39,7 @@ func sequential(path string) jute.NodeOp { return zktest.Create(path, "", zktest
 // writeEarlyZnodes writes the znodes that the snapshot has.
 func (r *recorder) writeEarlyZnodes() {
 	c := r.main
-	for _, path := range strings.Fields(`/app /app/empty /app/deleted /app/many /seq /acl /acl/changed
+	for path := range strings.FieldsSeq(`/app /app/empty /app/deleted /app/many /seq /acl /acl/changed
 		/config /locks /locks/a /services/api /services/gone /zookeeper/quota/app`) {
 		c.Must(persistent(path, ""))
 	}

@@ -59,10 +59,8 @@ func deploy(t *testing.T, output string) deployment {
 		for i := range count {
 			name := fmt.Sprint(kind, i+1)
 			servers = append(servers, &server{
-				Server: launch.Server{
-					Name: name, Program: binary, LogFile: filepath.Join(output, name+".log"),
-					ZK: freePort(), Admin: freePort(),
-				},
+				Name: name, Program: binary, LogFile: filepath.Join(output, name+".log"),
+				ZK: freePort(), Admin: freePort(),
 				member: kind == "member", permanent: i == 0, dir: t.TempDir(), peer: freePort(),
 			})
 		}

@@ -234,7 +234,7 @@ func (t *demo) prepare(dir string) (join []string, err error) {
 		}
 	}()
 	for i := range t.plan.hosts {
-		h := &process{host: host{Name: fmt.Sprintf("host %d", i+1), Dir: fmt.Sprintf("%s/%d", dir, i)}}
+		h := &process{Name: fmt.Sprintf("host %d", i+1), Dir: fmt.Sprintf("%s/%d", dir, i)}
 		for range t.plan.each {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {

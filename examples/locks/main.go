@@ -101,8 +101,7 @@ func work(
 	// Under attaches the lock's fencing token to the write, and cancels the write if the lock is
 	// lost. The error then describes how it was lost.
 	err = db.Under(held).Put(ctx, "owner", []byte(worker))
-	var lost *lock.LostError
-	if errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*lock.LostError](err); ok {
 		fmt.Fprintln(out, lost.Story())
 	}
 	return err

@@ -59,8 +59,8 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	}
 	s.logf("%s is the leader", d.first.name)
 	defer func() {
-		for i := len(d.cleanup) - 1; i >= 0; i-- {
-			d.cleanup[i]()
+		for _, cleanup := range slices.Backward(d.cleanup) {
+			cleanup()
 		}
 	}()
 	if d.legacy, err = d.last.legacy(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/asn1"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -47,8 +48,8 @@ func Subject(der []byte) (string, error) {
 		return "", errName
 	}
 	var b strings.Builder
-	for i := len(rdns) - 1; i >= 0; i-- { // RFC 2253 lists the components in reverse order
-		for j, a := range rdns[i] {
+	for i, rdn := range slices.Backward(rdns) { // RFC 2253 lists the components in reverse order
+		for j, a := range rdn {
 			switch {
 			case j > 0:
 				b.WriteByte('+')

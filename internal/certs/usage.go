@@ -107,8 +107,8 @@ func permits(own *tls.Certificate, usage x509.ExtKeyUsage) bool {
 }
 
 func isUsageError(err error) bool {
-	var invalid x509.CertificateInvalidError
-	return errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.IncompatibleUsage
 }
 
 func lacksUsage(what string, usage x509.ExtKeyUsage) error {

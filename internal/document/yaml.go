@@ -92,7 +92,7 @@ func resolveAlias(y *yaml.Node) *yaml.Node {
 func isMergeKey(y *yaml.Node) bool { return y.Tag == "!!merge" }
 
 func (b *yamlBuilder) build(y *yaml.Node, depth int) (*Node, error) {
-	n := &Node{Line: y.Line, source: source{yaml: y}}
+	n := &Node{Line: y.Line, yaml: y}
 	y = resolveAlias(y)
 	b.nodesLeft--
 	b.nodesBuilt++

@@ -20,7 +20,7 @@ func TestProductionBuildsCannotInjectBugs(t *testing.T) {
 	format := `{{if and .Module .Module.Main}}` +
 		`{{range .GoFiles}}{{$.ImportPath}}/{{.}} {{end}}{{end}}`
 	injectors := 0
-	for _, name := range strings.Fields(
+	for name := range strings.FieldsSeq(
 		runGo(t, ".", "list", "-tags=", "-deps", "-f", format, "./cmd/strata"),
 	) {
 		name = strings.TrimPrefix(name, module+"/")

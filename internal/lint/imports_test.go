@@ -18,7 +18,7 @@ func TestImportsLeaveGlobalStateAlone(t *testing.T) {
 	t.Parallel()
 	var public []string
 	format := `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`
-	for _, p := range strings.Fields(runGo(t, ".", "list", "-f", format, "./...")) {
+	for p := range strings.FieldsSeq(runGo(t, ".", "list", "-f", format, "./...")) {
 		dir := strings.TrimPrefix(p, module+"/")
 		if !in(dir, "e2e", "examples") && !slices.Contains(strings.Split(dir, "/"), "internal") {
 			public = append(public, p)

@@ -159,8 +159,8 @@ func (s *Server) serve(c net.Conn) {
 func (s *Server) answer(ctx context.Context, c net.Conn, m Method, f frame) frame {
 	body, err := m.Handle(ctx, c.RemoteAddr(), f.body)
 	if err != nil {
-		var re *RemoteError
-		if !errors.As(err, &re) {
+		re, ok := errors.AsType[*RemoteError](err)
+		if !ok {
 			re = &RemoteError{Text: err.Error()}
 		}
 		return failure(f.call, re)

@@ -160,7 +160,7 @@ func (r *Resolver) Peek(host string) State {
 // refresh implements Refresh. Callers hold mu.
 func (r *Resolver) refresh(host string, maxAge time.Duration) *entry {
 	failed := func(cause string) *entry {
-		return &entry{State: State{Err: &net.DNSError{Err: cause, Name: host}, Finished: time.Now()}}
+		return &entry{Err: &net.DNSError{Err: cause, Name: host}, Finished: time.Now()}
 	}
 	if r.ctx.Err() != nil {
 		return failed("the resolver is closed")
@@ -170,7 +170,7 @@ func (r *Resolver) refresh(host string, maxAge time.Duration) *entry {
 		if len(r.names) == maxNames && !r.evict() {
 			return failed("too many names are being looked up")
 		}
-		e = &entry{State: State{Err: pendingError(host, nil)}, host: host}
+		e = &entry{Err: pendingError(host, nil), host: host}
 		e.element, r.names[host] = r.recent.PushFront(e), e
 	}
 	r.recent.MoveToFront(e.element)

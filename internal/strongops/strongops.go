@@ -122,8 +122,8 @@ func (r *Recorder) add(k key, path string, weight int64, now time.Time) {
 			return
 		}
 		// Clone the strings, which may point into a larger request.
-		u = &entry{Use: Use{Identity: strings.Clone(k.identity), Tag: strings.Clone(k.tag),
-			Operation: k.operation, Path: strings.Clone(path)}}
+		u = &entry{Identity: strings.Clone(k.identity), Tag: strings.Clone(k.tag),
+			Operation: k.operation, Path: strings.Clone(path)}
 		if k.client.IsValid() {
 			u.Client = k.client.String()
 		}

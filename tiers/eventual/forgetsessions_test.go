@@ -53,7 +53,7 @@ func TestIdleMemberChecksPastSessionsAtMostOnceAMinute(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				r := &countingRegister{fakeRegister: fakeRegister{noQuorum: tc.noQuorum}}
+				r := &countingRegister{noQuorum: tc.noQuorum}
 				// The scan for tombstones to drop has its own interval.
 				c := newCluster(t, 2, keepTombstones, func(cfg *Config) { cfg.Register, cfg.Expire = r, false })
 				for s := tiers.SessionID(1); s <= sessions; s++ {

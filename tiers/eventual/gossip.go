@@ -278,7 +278,7 @@ func (g *gossip) updateMember(n *memberlist.Node, s State) {
 	}
 	m := Member{Name: n.Name, Addr: n.Address(), State: s, LastAlive: now, Since: now,
 		Identity: old.Identity, Incarnation: old.Incarnation, Meta: old.Meta,
-		endpoint: endpoint{gossiped: n.Address(), hostName: w.hostName}}
+		gossiped: n.Address(), hostName: w.hostName}
 	if err == nil {
 		m.Identity, m.Incarnation, m.Meta = w.Identity, w.Incarnation, w.User
 	}

@@ -68,7 +68,7 @@ func newReplicaSet(t *testing.T, n int, mode tiers.CreateMode, register *fakeReg
 		if x.writer, err = newWriter(x); err != nil {
 			t.Fatal(err)
 		}
-		s.replicas = append(s.replicas, &replica{member: member{name: cfg.Name, tier: x}})
+		s.replicas = append(s.replicas, &replica{name: cfg.Name, tier: x})
 	}
 	return s
 }

@@ -133,7 +133,7 @@ type recovery struct {
 
 func newRecovery(left *storage.Remains, before uint64, log *slog.Logger) *recovery {
 	return &recovery{
-		Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New(),
+		Term: left.Term, Damage: left.Damage, tree: tree.New(),
 		log:    cmp.Or(log, slog.New(slog.DiscardHandler)),
 		before: before, incarnations: make(map[uint32]uint32),
 	}

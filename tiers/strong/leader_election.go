@@ -472,7 +472,7 @@ func (el *elections) campaign(ctx context.Context, term uint64) error {
 		el.queued.Store(false)
 	}()
 	return el.inject(ctx, &raft.TimeoutNowRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+		ProtocolVersion: raft.ProtocolVersionMax,
 	})
 }
 
@@ -481,7 +481,7 @@ func (el *elections) campaign(ctx context.Context, term uint64) error {
 // neither the log, the commit index nor the vote, and is therefore safe at any time.
 func (el *elections) becomeFollower(ctx context.Context, term uint64) error {
 	return el.inject(ctx, &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term,
+		ProtocolVersion: raft.ProtocolVersionMax, Term: term,
 	})
 }
 

@@ -16,10 +16,8 @@ func TestCandidatesAtOneAddressDoNotShareAVote(t *testing.T) {
 		term := voter.tier.raft.CurrentTerm() + 10
 		granted := func(candidate *member) bool {
 			req := &raft.RequestVoteRequest{
-				RPCHeader: raft.RPCHeader{
-					ProtocolVersion: raft.ProtocolVersionMax,
-					ID:              []byte(candidate.name), Addr: []byte("10.0.0.9:7400"),
-				},
+				ProtocolVersion: raft.ProtocolVersionMax,
+				ID:              []byte(candidate.name), Addr: []byte("10.0.0.9:7400"),
 				Term: term, LastLogTerm: term - 1, LeadershipTransfer: true,
 			}
 			var resp raft.RequestVoteResponse

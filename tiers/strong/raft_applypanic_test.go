@@ -64,7 +64,7 @@ func TestApplyPanicLogsIndexAndContinues(t *testing.T) {
 			(&fsm{engine: &engine{log: log}}).decode(nil, faulty)
 		},
 		"recovery with a nil tree": func(_ *testing.T, log *slog.Logger) {
-			(&recovery{Remains: Remains{LastIndex: index - 1}, log: log}).replayLog(left)
+			(&recovery{LastIndex: index - 1, log: log}).replayLog(left)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

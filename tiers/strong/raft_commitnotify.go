@@ -170,9 +170,7 @@ func (n *notifier) inject(b *notification) {
 	}
 	leader := n.transport.EncodePeer(raft.ServerID(b.leader), raft.ServerAddress(b.address))
 	rpc := raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(b.leader), Addr: leader,
-		},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(b.leader), Addr: leader,
 		Term:              b.term,
 		PrevLogEntry:      b.commitIndex,
 		PrevLogTerm:       b.commitTerm,

@@ -78,8 +78,8 @@ func TestHeartbeatDuringTermWriteDoesNotLowerTerm(t *testing.T) {
 		}
 		mu.Unlock()
 		voter.inject(t, &raft.RequestVoteRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(first.name)},
-			Term:      higher, LeadershipTransfer: true,
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(first.name),
+			Term: higher, LeadershipTransfer: true,
 		})
 		for range 1000 {
 			if term, err := voter.currentTier().raft.CurrentTerm(), voter.currentTier().DiskErr(); term < higher || errors.Is(err, disk.ErrInvariant) {
@@ -113,8 +113,8 @@ func TestMemberHaltsInsteadOfTruncatingAppliedEntries(t *testing.T) {
 					func() bool { return victim.currentTier() != nil })
 			}
 			_ = victim.currentTier().transport.Tell(t.Context(), &raft.AppendEntriesRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-				Term:      term + 1, PrevLogEntry: index - 1, PrevLogTerm: term,
+				ProtocolVersion: raft.ProtocolVersionMax,
+				Term:            term + 1, PrevLogEntry: index - 1, PrevLogTerm: term,
 				Entries: []*raft.Log{{Index: index, Term: term + 1, Type: raft.LogNoop}},
 			})
 			if err := victim.currentTier().DiskErr(); !errors.Is(err, disk.ErrInvariant) {

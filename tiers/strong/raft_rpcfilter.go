@@ -78,8 +78,8 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		in.log.Info("skipping a snapshot from the leader: this member already has its entries",
 			"index", m.LastLogIndex, "applied", applied)
 		in.transport.Skip(rpc, &raft.InstallSnapshotResponse{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-			Term:      m.Term, Success: true,
+			ProtocolVersion: raft.ProtocolVersionMax,
+			Term:            m.Term, Success: true,
 		})
 		return true
 

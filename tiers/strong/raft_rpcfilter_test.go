@@ -66,9 +66,7 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 			raft.ServerID(leader.name), raft.ServerAddress(leader.ip+":7400"),
 		)
 		req := &raft.InstallSnapshotRequest{
-			RPCHeader: raft.RPCHeader{
-				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.name), Addr: self,
-			},
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.name), Addr: self,
 			SnapshotVersion: meta.Version, Term: leader.currentTier().raft.CurrentTerm(), Leader: self,
 			LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 			Size: meta.Size, Configuration: raft.EncodeConfiguration(meta.Configuration),

@@ -28,10 +28,8 @@ func sendAhead(t *Tier, xs []*raft.Log) {
 	}
 	self := raft.ServerID(t.cfg.Name)
 	req := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self),
-			Addr: t.transport.EncodePeer(self, raft.ServerAddress(t.cfg.Advertise)),
-		},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self),
+		Addr: t.transport.EncodePeer(self, raft.ServerAddress(t.cfg.Advertise)),
 		Term: xs[0].Term, PrevLogEntry: previous, PrevLogTerm: previousTerm, Entries: xs,
 	}
 	for _, s := range t.configuration().Servers {

@@ -103,7 +103,7 @@ func (s *savedState) replay(ctx context.Context, term uint64) {
 	lastTerm, _ := t.rpcFilter.termOf(s.committed) // Raft rejects a wrong term
 	// The injection fails only during the shutdown.
 	_ = t.elections.inject(ctx, &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term,
+		ProtocolVersion: raft.ProtocolVersionMax, Term: term,
 		PrevLogEntry: s.committed, PrevLogTerm: lastTerm, LeaderCommitIndex: s.committed,
 	})
 }

@@ -83,7 +83,7 @@ func TestBackupIsSpooledWhileItsRestStillFits(t *testing.T) {
 	} {
 		s := spool{s: new(snapshotter), sent: sent}
 		s.s.backup.wanted.Store(x.snapshotDue)
-		u := diskUsage{Room: freespace.Room{Free: x.free, Reserve: reserve}, next: next}
+		u := diskUsage{Free: x.free, Reserve: reserve, next: next}
 		if got := s.isDue(u); got != x.want {
 			t.Errorf("%s: isDue = %v, want %v", name, got, x.want)
 		}

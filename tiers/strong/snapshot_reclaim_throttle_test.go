@@ -87,16 +87,16 @@ func TestThrottledRequestDoesNotDelayFailover(t *testing.T) {
 	for name, send := range map[string]func(leader *Tier, to raft.Server, term uint64){
 		"entries": func(leader *Tier, to raft.Server, term uint64) {
 			leader.transport.SendOnce(to, &raft.AppendEntriesRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-				Term:      term, PrevLogEntry: 1000, PrevLogTerm: term,
+				ProtocolVersion: raft.ProtocolVersionMax,
+				Term:            term, PrevLogEntry: 1000, PrevLogTerm: term,
 				Entries: []*raft.Log{{Index: 1001, Term: term, Data: make([]byte, size)}},
 			})
 		},
 		"snapshot": func(leader *Tier, to raft.Server, term uint64) {
 			// This fails when the leader is killed.
 			_ = leader.transport.InstallSnapshot(to.ID, to.Address, &raft.InstallSnapshotRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-				Term:      term, LastLogIndex: 1000, LastLogTerm: term, Size: size,
+				ProtocolVersion: raft.ProtocolVersionMax,
+				Term:            term, LastLogIndex: 1000, LastLogTerm: term, Size: size,
 				Configuration: raft.EncodeConfiguration(leader.configuration()),
 			}, new(raft.InstallSnapshotResponse), io.MultiReader())
 		},

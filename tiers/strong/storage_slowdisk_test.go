@@ -136,8 +136,8 @@ func TestVoteIsStoredWithTermOnlyForUpToDateCandidate(t *testing.T) {
 			tier := voter.currentTier()
 			term := tier.currentTerm()
 			voter.inject(t, &raft.RequestVoteRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.name)},
-				Term:      term + 1, LeadershipTransfer: true,
+				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.name),
+				Term: term + 1, LeadershipTransfer: true,
 				LastLogTerm: term, LastLogIndex: tier.lastIndex() - missing,
 			})
 			voteTerm, _ := tier.stores.Stable.GetUint64([]byte(storage.VoteTermKey))

@@ -72,8 +72,8 @@ var multis = []test{
 			create(p+"/d", nil, tiers.Persistent),
 		}})
 		e.wantError("a transaction whose fourth operation is invalid", err, tiers.ErrNotEmpty)
-		oe := (*tiers.OpError)(nil)
-		if !errors.As(err, &oe) || oe.Path != p+"/b" || oe.Op != "delete" {
+		oe, ok := errors.AsType[*tiers.OpError](err)
+		if !ok || oe.Path != p+"/b" || oe.Op != "delete" {
 			e.Errorf("the error does not identify the failed operation: %v", err)
 		}
 		want := []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack,

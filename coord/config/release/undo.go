@@ -29,7 +29,7 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Release: Release{Message: revert.Message(name, ""), As: as},
+	p := &Plan{Message: revert.Message(name, ""), As: as,
 		tier: t.Tier(), undid: name}
 	if p.Name, err = undoName(ctx, t, name); err != nil {
 		return nil, err

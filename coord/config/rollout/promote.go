@@ -60,8 +60,8 @@ func (s *Steerer) findConflict(ctx context.Context, t *stepState) (string, error
 
 // isPermanent reports whether err means that a release can never be applied.
 func isPermanent(err error) bool {
-	var changed *release.ChangedError
-	return errors.As(err, &changed) || slices.ContainsFunc([]error{
+	_, changed := errors.AsType[*release.ChangedError](err)
+	return changed || slices.ContainsFunc([]error{
 		release.ErrNameTaken, release.ErrNothing, tiers.ErrBadValue, tiers.ErrNoAuth,
 		tiers.ErrNoNode, tiers.ErrNotEmpty, tiers.ErrTooLarge, tiers.ErrContract,
 	}, func(target error) bool { return errors.Is(err, target) })

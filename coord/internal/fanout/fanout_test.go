@@ -49,7 +49,7 @@ func (p *peers) add(name, host string, handle peernet.Handler) *peernet.Port {
 		port.Close()
 	})
 	p.list = append(p.list, membership.Peer{
-		Member: membership.Member{Name: name, Address: host + ":7000", State: membership.StateAlive},
+		Name: name, Address: host + ":7000", State: membership.StateAlive,
 	})
 	return port
 }

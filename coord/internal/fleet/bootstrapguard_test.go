@@ -11,10 +11,10 @@ import (
 // the first address of the name api, and the second address is silent.
 func newSurvey(entries string) *joinSurvey {
 	s := &joinSurvey{responders: make(map[string]string), failures: make(map[string]error)}
-	for _, text := range strings.Fields(entries) {
+	for text := range strings.FieldsSeq(entries) {
 		name, addrs, _ := strings.Cut(text, "=")
 		entry := joinEntry{name: name}
-		for _, item := range strings.Split(addrs, ",") {
+		for item := range strings.SplitSeq(addrs, ",") {
 			addr, responder, responds := strings.Cut(item, ">")
 			if responds {
 				s.responders[addr] = responder
@@ -88,8 +88,8 @@ func TestFoundersAreSpreadOverZones(t *testing.T) {
 		"b4 a3":             "a3 b4",
 	} {
 		seeds := make(map[string]seed)
-		for _, name := range strings.Fields(all) {
-			seeds[name] = seed{Status: Status{Name: name, Zone: name[:1]}}
+		for name := range strings.FieldsSeq(all) {
+			seeds[name] = seed{Name: name, Zone: name[:1]}
 		}
 		var names []string
 		for _, f := range chooseFounders(3, seeds) {

@@ -15,7 +15,7 @@ import (
 // (Copying). A candidate with + is Settled.
 func view(want int, voters, candidates string, joining int) *View {
 	v := &View{Want: want, Joining: joining}
-	for _, s := range strings.Fields(voters) {
+	for s := range strings.FieldsSeq(voters) {
 		remaining := time.Minute
 		if strings.Contains(s, "^") {
 			remaining = time.Second
@@ -32,7 +32,7 @@ func view(want int, voters, candidates string, joining int) *View {
 			Copying: strings.Contains(s, "<"),
 		})
 	}
-	for _, s := range strings.Fields(candidates) {
+	for s := range strings.FieldsSeq(candidates) {
 		v.Candidates = append(v.Candidates, Candidate{
 			Name: strings.Trim(s, "+"), Zone: strings.Trim(s[:1], "x"), Settled: strings.Contains(s,
 				"+"),

@@ -78,7 +78,7 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 				}
 				var seats []membership.Seat
 				reachable, gossip := make(map[string]bool), make(map[string]string)
-				for _, name := range strings.Fields("a b c d") {
+				for name := range strings.FieldsSeq("a b c d") {
 					s := Status{Name: name, Address: name + ":1", Votes: name != "d", Newest: level}
 					ap.reports[name] = &record{Status: s, first: time.Now(), last: time.Now()}
 					if s.Votes {

@@ -193,7 +193,7 @@ func (ms *Manager) execute(ctx context.Context, p *plan) (again bool, err error)
 func (ms *Manager) add(ctx context.Context, s *Seat) error {
 	if s.number == 0 {
 		if !s.inConfig {
-			m := Peer{Member: Member{Name: s.Name, Address: s.Addr}, Identity: s.identity}
+			m := Peer{Name: s.Name, Address: s.Addr, Identity: s.identity}
 			if err := ms.checkEnrollment(ctx, ms.raft.Registered(), m); err != nil {
 				return fmt.Errorf("%w: cannot add member %s at %s: %w",
 					tiers.ErrBadArguments, s.Name, s.Addr, err)

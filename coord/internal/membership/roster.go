@@ -70,7 +70,7 @@ func (r *Roster) Bind(raft *strong.Tier, gossip *eventual.Tier) {
 func (r *Roster) Members() []Peer {
 	known := make(map[string]Peer)
 	for _, s := range r.raft.Servers() {
-		m := Peer{Member: Member{Name: s.Name, Address: s.Address, Role: string(Replica)}}
+		m := Peer{Name: s.Name, Address: s.Address, Role: string(Replica)}
 		if s.Voter {
 			m.Role = string(Voter)
 		}

@@ -41,9 +41,9 @@ func TestNumberOfVotersIsOddOnlyIfNoMemberAwaitsItsVote(t *testing.T) {
 		"demoted by the operator": {Replica, Voter, strong.RankReplica, true},
 		"removed":                 {"", Voter, strong.RankRemoved, true},
 	} {
-		members := []Peer{{Member: Member{Name: "x", Role: string(c.role)}, WantedRole: c.wanted}}
+		members := []Peer{{Name: "x", Role: string(c.role), WantedRole: c.wanted}}
 		for range 3 {
-			members = append(members, Peer{Member: Member{Role: string(Voter)}})
+			members = append(members, Peer{Role: string(Voter)})
 		}
 		registered := []strong.Registered{{Number: 1, Name: "x", Rank: c.rank}}
 		if got := hasOddVoters(members, registered); got != c.want {

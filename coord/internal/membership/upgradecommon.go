@@ -10,7 +10,7 @@ import (
 // RaiseToCommonLevel raises the feature level to the highest that all members support, even if some
 // of them support a higher one. It must be called on the leader.
 func (u *Upgrader) RaiseToCommonLevel(ctx context.Context) error {
-	self := Peer{Member: Member{Name: u.roster.self}, release: u.greeter.release}
+	self := Peer{Name: u.roster.self, release: u.greeter.release}
 	common := func(greetings map[string]Greeting) strong.Level {
 		return commonLevel(surveyReleases(&self, u.roster.Members(), u.raft.Registered(), greetings))
 	}

@@ -9,8 +9,8 @@ import (
 func TestCommonLevelIsSupportedByEveryMember(t *testing.T) {
 	const newest = strong.NewestLevel
 	all := []levelSupport{
-		{Release: Release{Newest: newest + 1}, heard: true},
-		{Release: Release{Newest: newest}, heard: true},
+		{Newest: newest + 1, heard: true},
+		{Newest: newest, heard: true},
 	}
 	if got := commonLevel(all); got != newest {
 		t.Errorf("commonLevel of levels %d and %d = %d, want %d", newest+1, newest, got, newest)

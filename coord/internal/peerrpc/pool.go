@@ -49,8 +49,8 @@ func (p *Pool) Call(ctx context.Context, method byte, addr string, body []byte) 
 	}
 	if c := p.take(addr); c != nil {
 		b, err := call(c)
-		var remote *peernet.RemoteError
-		if err == nil || ctx.Err() != nil || errors.As(err, &remote) {
+		_, remote := errors.AsType[*peernet.RemoteError](err)
+		if err == nil || ctx.Err() != nil || remote {
 			return b, err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // routesOf parses routes such as "/=strong /a=eventual".
 func routesOf(text string) (routes []Route) {
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		prefix, tier, _ := strings.Cut(word, "=")
 		routes = append(routes, Route{Prefix: prefix, Tier: tier})
 	}

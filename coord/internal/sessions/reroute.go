@@ -82,7 +82,7 @@ func retryableIfExpired(in *tiers.Pending) *tiers.Pending {
 		if !errors.Is(err, tiers.ErrSessionExpired) {
 			return err
 		}
-		if e := (*tiers.OpError)(nil); errors.As(err, &e) {
+		if e, ok := errors.AsType[*tiers.OpError](err); ok {
 			return &tiers.OpError{Op: e.Op, Path: e.Path, Err: errRerouted}
 		}
 		return errRerouted

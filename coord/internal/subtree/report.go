@@ -25,11 +25,10 @@ type reporter struct {
 }
 
 func newReporter(a *Archive, options api.SubtreeOptions) *reporter {
-	return &reporter{aclIndex: make(map[string]int), SubtreeReport: api.SubtreeReport{
+	return &reporter{aclIndex: make(map[string]int),
 		Path: a.prefix, DryRun: options.DryRun, Ephemeral: a.ephemerals,
 		BackupZxid: a.summary.Zxid.String(), BackupTime: a.summary.Taken,
-		Znodes: []api.SubtreeZnode{}, ACLs: []api.SubtreeACL{},
-	}}
+		Znodes: []api.SubtreeZnode{}, ACLs: []api.SubtreeACL{}}
 }
 
 // result returns the report, sorted by path. Batching adds the znodes in another order.

@@ -67,8 +67,8 @@ func Middleware(c *Checker, resource func(*http.Request) string, next http.Handl
 
 // writeRejection writes the error response for a request that the checker rejected.
 func writeRejection(w http.ResponseWriter, err error) {
-	var stale *StaleTokenError
-	if !errors.As(err, &stale) {
+	stale, ok := errors.AsType[*StaleTokenError](err)
+	if !ok {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}

@@ -260,7 +260,7 @@ func TestValidationOfThrottledWriteBlocksNeitherReaderNorSessionTable(t *testing
 		const lost = 100
 		throttler := &lockedThrottler{backlogTest: x}
 		x.ac.tier = throttler
-		x.ac.addAttachment(lost, attachment{Lease: tiers.Lease{ID: 7}})
+		x.ac.addAttachment(lost, attachment{ID: 7})
 		x.write(validatedPath, nil)
 		x.write("/next", nil)
 		(&holder{ac: x.ac, number: lost, responded: true}).cut(tiers.ErrSessionExpired)

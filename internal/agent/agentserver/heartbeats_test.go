@@ -44,7 +44,7 @@ func (n notifyingTable) Renewals() chan struct{} { return n.renewed }
 func sendHeartbeat(r *manualAgent, table *leaseTable, ids ...tiers.SessionID) {
 	for _, id := range ids {
 		r.last++
-		r.ac.addAttachment(r.last, attachment{Lease: tiers.Lease{ID: id, Timeout: leaseTimeout}})
+		r.ac.addAttachment(r.last, attachment{ID: id, Timeout: leaseTimeout})
 		table.until.Store(id, time.Now().Add(leaseTimeout-1))
 	}
 	r.link.Send(protocol.Message{Kind: protocol.KindTouch, Body: func() []any { return []any{ids} }})
@@ -135,7 +135,7 @@ func TestHeartbeatRenewsOnlyTheAgentsOwnSessions(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		table := new(leaseTable)
 		r := connectAgent(t, &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{Sessions: table}})
-		r.ac.addAttachment(1, attachment{Lease: tiers.Lease{ID: 1, Timeout: leaseTimeout}})
+		r.ac.addAttachment(1, attachment{ID: 1, Timeout: leaseTimeout})
 		table.until.Store(tiers.SessionID(1), time.Time{}) // it owns no znode
 		start := time.Now()
 		r.link.Send(protocol.Message{Kind: protocol.KindTouch, Body: func() []any { return []any{[]int64{1, 2}} }})

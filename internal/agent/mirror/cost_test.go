@@ -309,7 +309,7 @@ func TestCacheLimitCountsACLsFromDisk(t *testing.T) {
 	defer d.Close()
 
 	for variants, want := range map[int]int{1: costOps, costOps: 0} {
-		saved := &disk.Copy{Point: disk.Point{Path: "/a"}}
+		saved := &disk.Copy{Path: "/a"}
 		for _, c := range protectedChanges(costOps, 40, variants) {
 			saved.Znodes = append(saved.Znodes, &c)
 		}
@@ -362,7 +362,7 @@ func TestMissingPathIsDatedWithoutLookingUpLongAncestors(t *testing.T) {
 		c := r.cache
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.nodes["/a/b/c"] = &node{Change: tiers.Change{Stat: tiers.Stat{Pzxid: decoyZxid}}}
+		c.nodes["/a/b/c"] = &node{Stat: tiers.Stat{Pzxid: decoyZxid}}
 		if c.lastChange("/a/b/c/d") == decoyZxid {
 			r.t.Error("lastChange looked up an ancestor that is longer than every cached path")
 		}

@@ -33,7 +33,7 @@ func newFlakyUpstream(t *testing.T, name string) *flakyUpstream {
 	local.Tier, local.Linearizable = "readonly", false
 	tree := memtier.New(memtier.Options{Contract: local})
 	t.Cleanup(tree.Close)
-	return &flakyUpstream{fakeUpstream: fakeUpstream{Tier: tree, tree: tree}, name: name}
+	return &flakyUpstream{Tier: tree, tree: tree, name: name}
 }
 
 var errDisconnected = fmt.Errorf("%w: disconnected", tiers.ErrUnavailable)

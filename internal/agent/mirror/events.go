@@ -37,7 +37,7 @@ func (a *rankedEvent) compare(b *rankedEvent) int {
 // versions are not comparable and every znode counts as changed. The caller must hold c.mu.
 func (c *Copy) events(steps []step, clusterChanged bool) (all []rankedEvent) {
 	add := func(rank int8, t tiers.EventType, n *node, z tiers.Zxid) {
-		e := rankedEvent{rank: rank, Event: tiers.Event{Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}}
+		e := rankedEvent{rank: rank, Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}
 		if rank == rankChanged {
 			e.Data = n.Data
 		}

@@ -40,9 +40,9 @@ func randomize(r *rand.Rand, v reflect.Value) {
 		r.Int64N(3) - 1
 	switch {
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
-				randomize(r, v.Field(i))
+		for _, field := range v.Fields() {
+			if field.CanSet() {
+				randomize(r, field)
 			}
 		}
 	case v.CanInt():

@@ -93,7 +93,7 @@ func EncodeError(err error) Failure {
 	}
 
 	f := Failure{Text: err.Error()}
-	if op := (*tiers.OpError)(nil); errors.As(err, &op) && op.Err != nil {
+	if op, ok := errors.AsType[*tiers.OpError](err); ok && op.Err != nil {
 		f.Op, f.Path, f.Text = op.Op, op.Path, op.Err.Error()
 	}
 	for i, e := range sentinels {

@@ -106,9 +106,9 @@ type sendQueue struct {
 // NewLink returns a link over c whose idle read buffer has the given size.
 func NewLink(c net.Conn, buffer int) *Link {
 	return &Link{
-		readState: readState{in: newReader(c, buffer), MaxBody: MaxFrame},
-		sendQueue: sendQueue{done: make(chan struct{})},
-		conn:      c, opened: time.Now(), wake: notify.NewSignal(), drained: notify.NewSignal(),
+		in: newReader(c, buffer), MaxBody: MaxFrame,
+		done: make(chan struct{}),
+		conn: c, opened: time.Now(), wake: notify.NewSignal(), drained: notify.NewSignal(),
 	}
 }
 

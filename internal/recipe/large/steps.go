@@ -47,7 +47,7 @@ func opError(path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if e := (*tiers.OpError)(nil); errors.As(err, &e) && e.Path == path {
+	if e, ok := errors.AsType[*tiers.OpError](err); ok && e.Path == path {
 		return err
 	}
 	return &tiers.OpError{Op: "large value", Path: path, Err: err}

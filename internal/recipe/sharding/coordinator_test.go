@@ -18,7 +18,7 @@ func TestCoordinatorWaitsForInstances(t *testing.T) {
 	if c.start() {
 		t.Fatal("the coordinator started without instances")
 	}
-	c.state.Instances["a"] = Record{report: report{Weight: 1}}
+	c.state.Instances["a"] = Record{Weight: 1}
 	c.lastJoin = time.Now().Add(-settleTime)
 	if !c.start() {
 		t.Fatal("the coordinator did not start after settleTime")

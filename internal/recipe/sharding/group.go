@@ -137,7 +137,7 @@ func (m *Member) registration(status report) []byte {
 // outage does not wait for it. A failure only delays the reassignment.
 func (m *Member) depart(s *session.Session, id string) {
 	if self := &m.cfg.Self; self.Stateful && self.Grace == 0 {
-		seat := Seat{Record: Record{Endpoint: self.Endpoint}, Closed: true}
+		seat := Seat{Endpoint: self.Endpoint, Closed: true}
 		_ = steps.ApplyInSession(s.Context(), s.Tier(), s.ID(),
 			steps.Set(m.cfg.assignmentsPath()+"/"+id, encode(seat)))
 	}

@@ -91,11 +91,10 @@ func (s *simulation) loadedBy(n int) iter.Seq[string] {
 
 // start starts a process, with no data.
 func (s *simulation) start(name, zone string, weight int) *process {
-	p := &process{loaded: make([]bool, len(s.shards)), Record: Record{
-		Endpoint: Endpoint{Name: name, Zone: zone}, MaxMoves: 1 + s.rng.IntN(16), Prepare: time.Minute,
+	p := &process{loaded: make([]bool, len(s.shards)),
+		Name: name, Zone: zone, MaxMoves: 1 + s.rng.IntN(16), Prepare: time.Minute,
 		Grace: s.grace, Stateful: true, MaxCopies: s.maxCopies,
-		report: report{Process: fmt.Sprintf("%x", s.rng.Uint64()), Weight: weight},
-	}}
+		Process: fmt.Sprintf("%x", s.rng.Uint64()), Weight: weight}
 	s.processes = append(s.processes, p)
 	s.register(p)
 	return p

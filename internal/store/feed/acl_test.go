@@ -24,7 +24,7 @@ type follower struct {
 
 func newFollower(t *testing.T, f *Feeder, caller ...tiers.Identity) *follower {
 	t.Helper()
-	r := &follower{Copy: tiertest.Copy{Paths: make(map[string]bool)}}
+	r := &follower{Paths: make(map[string]bool)}
 	r.feed = feed(t, f, r.Query("/a", caller, false))
 	r.catchUp(t)
 	return r

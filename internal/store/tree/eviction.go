@@ -70,7 +70,7 @@ func (u usageTree) insert(w *weight) {
 	key := usageParent(w.path)
 	dir := u[key]
 	if dir == nil {
-		dir = &usageDir{weight: weight{path: strings.Clone(key)}}
+		dir = &usageDir{path: strings.Clone(key)}
 		u[dir.path] = dir
 		if key != "" {
 			u.insert(&dir.weight)

@@ -135,8 +135,8 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 		readable = readable && m.may(ancestor, tiers.PermRead, caller)
 		creatable = m.may(ancestor, tiers.PermCreate, caller)
 	}
-	for i := len(all) - 1; i >= 0; i-- {
-		r := all[i]
+	for i, r := range slices.Backward(all) {
+
 		may := reads(current) && (readable || creatable)
 		if i < len(all)-1 {
 			may = reads(current) && readable && reads(r.acl)

@@ -3,6 +3,7 @@ package tree
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,11 +34,11 @@ func TestDepthLimitAppliesOnlyToNewZnodes(t *testing.T) {
 			err, r.Results)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: deepest, Data: []byte("x"), Version: 0})
-	for n := len(paths) - 1; n >= 0; n-- {
-		if !d.has(paths[n]) {
+	for n, path := range slices.Backward(paths) {
+		if !d.has(path) {
 			t.Fatalf("the znode at depth %d is unreadable", n)
 		}
-		d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: paths[n], Version: tiers.AnyVersion})
+		d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -193,9 +194,7 @@ func TestTableWalkIsPointInTime(t *testing.T) {
 	}
 	for range 5 {
 		then := map[string]int{}
-		for k, v := range now {
-			then[k] = v
-		}
+		maps.Copy(then, now)
 		for i := range 2000 {
 			k := fmt.Sprint(i)
 			v, exists := x.get(k)

@@ -58,8 +58,8 @@ type pathEvents struct {
 // follow, parents before children.
 func (d *stateDiff) events() []tiers.Event {
 	all := make([]tiers.Event, 0, len(d.found))
-	for i := len(d.found) - 1; i >= 0; i-- {
-		all = append(all, d.found[i].gone...)
+	for _, found := range slices.Backward(d.found) {
+		all = append(all, found.gone...)
 	}
 	for i := range d.found {
 		all = append(all, d.found[i].rest...)

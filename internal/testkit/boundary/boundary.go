@@ -48,8 +48,8 @@ func (s Source) fill(v reflect.Value) {
 	case kind == reflect.String:
 		v.SetString(strings.Repeat("x", Pick(s, 0, 1, 31, 32, 255, 256)))
 	case kind == reflect.Struct:
-		for i := range v.NumField() {
-			s.fill(v.Field(i))
+		for _, field := range v.Fields() {
+			s.fill(field)
 		}
 	case kind == reflect.Slice:
 		if n := s.IntN(3); n > 0 {

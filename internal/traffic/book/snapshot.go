@@ -64,7 +64,7 @@ func (t *table) encode() (rows []snapshotRow) {
 		if len(key) > free {
 			continue
 		}
-		row := snapshotRow{Key: key, counters: counters{Requests: counts[key]}}
+		row := snapshotRow{Key: key, Requests: counts[key]}
 		if f := t.rows[key]; f != nil {
 			row = f.encode(key, counts[key])
 		}

@@ -53,7 +53,7 @@ func (d *dialog) connect(f *frames, at time.Time) bool {
 		op = traffic.OpReconnect
 	}
 	d.known = true
-	d.addPending(pendingRequest{Request: traffic.Request{At: at, Op: op, In: 4 + f.size},
+	d.addPending(pendingRequest{At: at, Op: op, In: 4 + f.size,
 		op: jute.OpCreateSession})
 	return true
 }
@@ -71,7 +71,7 @@ func (d *dialog) request(f *frames, at time.Time) bool {
 	}
 	d.known, d.closes = true, d.closes || h.Op == jute.OpCloseSession
 	q := pendingRequest{xid: h.Xid, op: h.Op,
-		Request: traffic.Request{At: at, Op: h.Op.String(), In: 4 + f.size}}
+		At: at, Op: h.Op.String(), In: 4 + f.size}
 	q.read(dec)
 	d.addPending(q)
 	return true

@@ -107,10 +107,9 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *Limits) list() []trafficjson.Limit {
 	all := []trafficjson.Limit{}
 	for _, x := range c.Gate.Counts(time.Now()) {
-		all = append(all, trafficjson.Limit{Limit: x.Limit, LimitUsage: api.LimitUsage{
+		all = append(all, trafficjson.Limit{Limit: x.Limit,
 			Held: x.Held, HeldMS: x.HeldFor.Milliseconds(), Waiting: x.Waiting, Latest: x.Latest,
-			HasWatches: x.HasWatches, HasSessions: x.HasSessions,
-		}})
+			HasWatches: x.HasWatches, HasSessions: x.HasSessions})
 	}
 	return all
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/sessioninfo"
 )
 
 // describeClaimants adds the descriptions of clients to the holders and waiters in list. A failure
@@ -59,9 +58,9 @@ func (l *Locks) findSessions(
 	}
 	if server := l.Clients.Load(); server != nil && list.Coverage.Scope == clusterquery.ScopeLocal {
 		for id, c := range server.Clients() {
-			known[id.String()] = api.Session{Description: sessioninfo.Description{
+			known[id.String()] = api.Session{
 				Client: c.Address.String(), Identity: c.Identity, Tag: c.Tag,
-			}}
+			}
 		}
 	}
 	return known, list.Coverage

@@ -90,9 +90,9 @@ func sampleGroup(g shardGroup, s *shard.Status, previous groupSample) groupSampl
 	}
 
 	sample := groupSample{
-		ShardHealth: api.ShardHealth{Path: g.path, Shards: s.Spec.Shards},
-		suspect:     make(map[int]bool),
-		short:       shortShards(s),
+		Path: g.path, Shards: s.Spec.Shards,
+		suspect: make(map[int]bool),
+		short:   shortShards(s),
 	}
 	starting, moving := startingShards(s), movingShards(s)
 	for i := range s.Routes {

@@ -92,8 +92,7 @@ func FlagError(c *cobra.Command, err error) error {
 	if hint := addressFlagHint(c, err); hint != "" {
 		return fmt.Errorf("%w: %s", err, hint)
 	}
-	var bad *pflag.InvalidValueError
-	if errors.As(err, &bad) {
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		f := bad.GetFlag()
 		err = fmt.Errorf("--%s %q: %w", f.Name, bad.GetValue(), ExpectedValue(f.Value.Type(),
 			bad.Unwrap()))

@@ -27,7 +27,7 @@ func TestTLSLineDescribesProgressOfEnablingTLS(t *testing.T) {
 func TestPreviewLeaveCountsRemainingVoters(t *testing.T) {
 	n := uint64(0)
 	member := func(name, role string, leader, responds bool) admin.MemberStatus {
-		m := admin.MemberStatus{Member: coord.Member{Name: name, Role: role}, Leader: leader}
+		m := admin.MemberStatus{Name: name, Role: role, Leader: leader}
 		if responds {
 			m.Behind = &n
 		}
@@ -69,7 +69,7 @@ func TestStatusWithoutLeaderOmitsUpgradeAdviceAndFailureTolerance(t *testing.T) 
 
 func TestCleanShutdownIsShownAsStopped(t *testing.T) {
 	var b strings.Builder
-	err := printMembers(&b, []admin.MemberStatus{{Member: coord.Member{State: "left"}}})
+	err := printMembers(&b, []admin.MemberStatus{{State: "left"}})
 	if err != nil || !strings.Contains(b.String(), "stopped") {
 		t.Errorf(`printMembers = %q, %v, want the state "stopped"`, b.String(), err)
 	}

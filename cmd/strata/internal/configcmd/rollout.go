@@ -103,7 +103,7 @@ func (c *configCommand) applyInStages(
 		return c.Print(cmd, unapplied, "no changes\n")
 	}
 	rolledBack := errors.Is(err, rollout.ErrState)
-	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
+	if _, ok := errors.AsType[*release.ChangedError](err); ok || rolledBack ||
 		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
 		return cli.Fail(cmd, cli.ExitRefused, err)
 	}

@@ -131,7 +131,7 @@ func violationRecords(all []rules.BadValue) []violationRecord {
 	list := []violationRecord{}
 	for _, b := range all {
 		r := violationRecord{Path: b.Path, Reason: b.Err.Error()}
-		if e := (*tiers.ValueError)(nil); errors.As(b.Err, &e) {
+		if e, ok := errors.AsType[*tiers.ValueError](b.Err); ok {
 			r.Line, r.Key, r.Reason = e.Line, e.Key, e.Reason
 		}
 		list = append(list, r)

@@ -10,7 +10,8 @@ import (
 
 func TestPrintShardsShowsLimitsOnlyIfGroupHasAny(t *testing.T) {
 	status := &shard.Status{Instances: []shard.InstanceStatus{
-		{Endpoint: shard.Endpoint{Name: "a"}}, {Endpoint: shard.Endpoint{Name: "b"}}}}
+		{Name: "a"}, {Name: "b"},
+	}}
 	text := func() string {
 		var out strings.Builder
 		if err := printShards(&out, status); err != nil {

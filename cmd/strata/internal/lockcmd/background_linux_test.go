@@ -43,7 +43,7 @@ type scriptJob struct {
 // startScript returns when the script has printed "ready".
 func (f *fixture) startScript(script string, flags ...string) *scriptJob {
 	f.Helper()
-	j := &scriptJob{job: job{fixture: f}}
+	j := &scriptJob{fixture: f}
 	j.cmd = f.lock(append(flags, lockPath, "--", "sh", "-c", script)...)
 	var err error
 	j.stdin, err = j.cmd.StdinPipe()

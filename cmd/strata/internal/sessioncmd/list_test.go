@@ -6,7 +6,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/sessioninfo"
 )
 
 func TestListNamesWhatItOmitsAndEscapesClientText(t *testing.T) {
@@ -14,7 +13,7 @@ func TestListNamesWhatItOmitsAndEscapesClientText(t *testing.T) {
 		Count: 3,
 		Sessions: []api.Session{{
 			ID: "0x1", Member: "two", TimeoutMS: 6000, Ephemerals: []string{"/locks/a"}, EphemeralCount: 2,
-			Description: sessioninfo.Description{Client: "10.0.0.1:5", Tag: "\x1b[2J", Agent: "10.0.0.2:6"},
+			Client: "10.0.0.1:5", Tag: "\x1b[2J", Agent: "10.0.0.2:6",
 		}},
 		Coverage: clusterquery.Coverage{Scope: clusterquery.ScopeCluster, Members: []string{"one"},
 			Missing: []clusterquery.Missing{{Member: "two", Reason: clusterquery.Down}}},

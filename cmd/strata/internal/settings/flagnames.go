@@ -73,14 +73,13 @@ func (e flagNameError) Error() string {
 
 // ExplainMemberError adds the relevant flags to an error of package coord.
 func ExplainMemberError(err error, s *Member) error {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "listen" {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" {
 		return netlisten.Explain("--bind", s.Bind, err)
 	}
 	if errors.Is(err, coord.ErrNoKey) {
 		return fmt.Errorf("--bind %s: %w: generate one with \"(umask 077; strata key > FILE)\", copy it to all members, and start each with --key-file FILE; on a fully trusted network, use --insecure-members instead", s.Bind, coord.ErrNoKey)
 	}
-	if other := (*coord.RoutesError)(nil); errors.As(err, &other) {
+	if _, ok := errors.AsType[*coord.RoutesError](err); ok {
 		return fmt.Errorf("--route: %w", err)
 	}
 	if errors.Is(err, coord.ErrZooKeeperData) {

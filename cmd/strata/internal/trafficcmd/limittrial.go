@@ -39,7 +39,7 @@ func mergeByClient(all []gate.Victim) []throttledClient {
 		if !known {
 			n = len(out)
 			places[who] = n
-			out = append(out, throttledClient{Victim: gate.Victim{Asker: who}})
+			out = append(out, throttledClient{Asker: who})
 		}
 		v := &out[n]
 		v.Requests += all[i].Requests

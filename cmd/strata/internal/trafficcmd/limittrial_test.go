@@ -15,12 +15,12 @@ import (
 func TestPrintTrialGroupsSessionsAndCountsOmittedClients(t *testing.T) {
 	a := trafficjson.Trial{Limit: traffic.Limit{Rate: 10}, Seconds: 10}
 	for i := range 600 {
-		a.Clients = append(a.Clients, gate.Victim{Requests: 2, Held: 1, Asker: gate.Asker{
-			Client: "10.0.0.7", Tag: "health-probe\x1b", Session: fmt.Sprintf("0x%x", i+1)}})
+		a.Clients = append(a.Clients, gate.Victim{Requests: 2, Held: 1,
+			Client: "10.0.0.7", Tag: "health-probe\x1b", Session: fmt.Sprintf("0x%x", i+1)})
 	}
 	for i := range 24 {
-		a.Clients = append(a.Clients, gate.Victim{Requests: 1, Asker: gate.Asker{
-			Client: fmt.Sprintf("10.0.1.%d", i), Session: "0xabc"}})
+		a.Clients = append(a.Clients, gate.Victim{Requests: 1,
+			Client: fmt.Sprintf("10.0.1.%d", i), Session: "0xabc"})
 	}
 	var out strings.Builder
 	if err := printTrial(&out, &a); err != nil {

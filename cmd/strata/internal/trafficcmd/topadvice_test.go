@@ -51,7 +51,7 @@ func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 		}
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
-		active := []trafficjson.Limit{{Limit: traffic.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		active := []trafficjson.Limit{{Tag: "other", Rate: 1}, {Limit: l}}
 		if got := suggest(&f, active...); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
 			t.Errorf("suggestion for %+v under a limit = %q, want the active limit", x.who, got)

@@ -60,8 +60,8 @@ func (a *Attempt) HostHasWorked() bool {
 
 // classify decides what an unanswered request reveals about the health of its host.
 func classify(ctx context.Context, start time.Time, err error, connecting bool) outcome {
-	var netErr net.Error
-	timeout := errors.As(err, &netErr) && netErr.Timeout()
+	netErr, ok := errors.AsType[net.Error](err)
+	timeout := ok && netErr.Timeout()
 	switch {
 	case DeadlinePassed(ctx):
 		timeout = true

@@ -41,9 +41,8 @@ func openDisk(t *testing.T, dir, identity string, members ...string) (d *Disk, l
 }
 
 func newTestCopy(path string, znodes int) *Copy {
-	c := &Copy{Cluster: "one", Who: "web", Replicated: true, Whole: true, Point: Point{
-		Path: path, Sum: 7, From: tiers.Position("here"), Zxid: 9, Age: time.Hour,
-	}}
+	c := &Copy{Cluster: "one", Who: "web", Replicated: true, Whole: true,
+		Path: path, Sum: 7, From: tiers.Position("here"), Zxid: 9, Age: time.Hour}
 	for i := range znodes {
 		z := &tiers.Change{Path: fmt.Sprintf("%s/%d", path, i), Data: []byte("data"),
 			ACL: tiers.OpenACL}

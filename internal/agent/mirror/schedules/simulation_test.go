@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing/synctest"
 	"time"
@@ -129,8 +130,8 @@ func (w *simulation) run() {
 		w.catchUp()
 	}
 	w.heal()
-	for i := len(w.nodes) - 1; i >= 0; i-- {
-		w.nodes[i].stop()
+	for _, n := range slices.Backward(w.nodes) {
+		n.stop()
 	}
 	if w.network != nil {
 		w.network.close()

@@ -87,7 +87,7 @@ func TestOracleAllowsOnlyStatesThatTheGuaranteesDo(t *testing.T) {
 }
 
 func TestMembersMustAgreeOnAllowedState(t *testing.T) {
-	one, two := znode{state: state{data: 1}}, znode{state: state{data: 2}}
+	one, two := znode{data: 1}, znode{data: 2}
 	laterPzxid := znode{one.state, tiers.Stat{Pzxid: 1}}
 	k, allowed := &key{path: "/services/x"}, []state{two.state, one.state}
 	for name, c := range map[string]struct {

@@ -108,7 +108,7 @@ func (c *HTTPContender) extend(t *httpTenure, until time.Time) {
 	case !t.isValid():
 	case t.holding == nil:
 		t.holding = &holding{
-			Grant: Grant{Lock: t.lock, Token: t.Token}, client: c.Name + " at " + t.grantor,
+			Lock: t.lock, Token: t.Token, client: c.Name + " at " + t.grantor,
 			active: t.isValid,
 		}
 		c.Ledger.begin(t.holding)

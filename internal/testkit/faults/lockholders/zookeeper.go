@@ -182,7 +182,7 @@ func (z *ZooKeeperContender) beginHolding(q *zkRequest) {
 		q.releaseAt = q.releaseAt.Add(upTo(z.Rand, z.MaxHold))
 	}
 	q.holding = &holding{
-		Grant: Grant{Lock: q.lock, Token: q.token}, client: z.Name + " at " + z.server,
+		Lock: q.lock, Token: q.token, client: z.Name + " at " + z.server,
 		active: func() bool { return z.conn.Load().Lost() == nil && time.Now().Before(q.releaseAt) },
 	}
 	z.Ledger.begin(q.holding)

@@ -30,7 +30,7 @@ type scripted struct {
 
 func newScript() *script {
 	shared := &group{dirs: []string{dir}, setup: setupSteps(dir)}
-	return &script{history: history{groups: []*group{shared}}}
+	return &script{groups: []*group{shared}}
 }
 
 func (s *script) now() time.Duration {

@@ -66,8 +66,8 @@ func startVoter(t *testing.T, log raft.LogStore, stable raft.StableStore) voter 
 func (v voter) grants(candidate string, term, logTerm uint64) bool {
 	var resp raft.RequestVoteResponse
 	err := v.client.RequestVote("voter", "voter", &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte(candidate)},
-		Term:      term, LastLogIndex: 1, LastLogTerm: logTerm,
+		ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte(candidate),
+		Term: term, LastLogIndex: 1, LastLogTerm: logTerm,
 	}, &resp)
 	return err == nil && resp.Granted
 }
@@ -105,7 +105,7 @@ func TestRaftContractHandlesOneRPCAtATime(t *testing.T) {
 		done := make(chan error, 1)
 		var resp raft.AppendEntriesResponse
 		go func() {
-			barrier := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+			barrier := &raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax}
 			done <- v.client.AppendEntries("voter", "voter", barrier, &resp)
 		}()
 		if synctest.Wait(); len(done) > 0 {

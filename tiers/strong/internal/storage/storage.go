@@ -22,6 +22,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -159,8 +160,8 @@ func (s *Stores) AwaitRemovals() {
 // Close closes the stores in the reverse order of opening.
 func (s *Stores) Close() error {
 	var errs []error
-	for i := len(s.closers) - 1; i >= 0; i-- {
-		if err := s.closers[i].Close(); err != nil && !errors.Is(err, fs.ErrClosed) {
+	for _, c := range slices.Backward(s.closers) {
+		if err := c.Close(); err != nil && !errors.Is(err, fs.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}

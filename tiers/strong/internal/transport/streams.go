@@ -68,7 +68,7 @@ func (t *Transport) Receiving(period time.Duration) bool {
 // handshakes. It sends a request that Raft ignores because its term is 0.
 func (t *Transport) Connect(id raft.ServerID, addr raft.ServerAddress) {
 	req := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+		ProtocolVersion: raft.ProtocolVersionMax,
 	}
 	_ = retryOnStaleConn(func() error { // after a failure, the vote request dials again
 		return t.NetworkTransport.AppendEntries(id, t.target(id, addr), req,
