@@ -162,32 +162,23 @@ type Txn struct {
 	Pipeline *Pipeline
 }
 
-// SingleOp returns the transaction's only operation, not counting the conditions that precede it.
-// It returns nil if there is none or more than one. Rate limits and traffic reports treat such a
-// transaction as that operation, rather than as a multi.
-//
-// A condition is a zxid check on the same znode, or any check of a version or zxid on an ancestor of
-// a deleted znode, as in a recursive delete.
+// SingleOp returns the transaction's only operation, not counting the zxid checks that precede it
+// on the same znode or, as in a recursive delete, on an ancestor of a deleted znode. It returns nil
+// if there is none or more than one. Rate limits and traffic reports treat such a transaction as
+// that operation, rather than as a multi.
 func (t *Txn) SingleOp() *Op {
 	if len(t.Ops) == 0 {
 		return nil
 	}
 	last := &t.Ops[len(t.Ops)-1]
 	for i := range len(t.Ops) - 1 {
-		if !t.Ops[i].isConditionOf(last) {
+		op := &t.Ops[i]
+		related := op.Path == last.Path || last.Kind == OpDelete && AtOrBelow(last.Path, op.Path)
+		if op.Kind != OpCheckMzxid && op.Kind != OpCheckCzxid || !related {
 			return nil
 		}
 	}
 	return last
-}
-
-func (op *Op) isConditionOf(write *Op) bool {
-	checksZxid := op.Kind == OpCheckMzxid || op.Kind == OpCheckCzxid
-	if op.Path == write.Path {
-		return checksZxid
-	}
-	checksVersion := op.Kind == OpCheck && op.Version != AnyVersion
-	return (checksZxid || checksVersion) && write.Kind == OpDelete && AtOrBelow(write.Path, op.Path)
 }
 
 // Result is the result of one operation in a transaction.

@@ -180,7 +180,9 @@ func TestRecursiveDeleteSparesSubtreeAfterConditionFails(t *testing.T) {
 					if writes++; writes == n {
 						tr.remove("/t", data.Recursive())
 						fill()
-						tr.put("/t", "") // the version differs too
+						if name == "version" && n == 1 {
+							tr.put("/t", "") // the call has not yet found the znode with that version
+						}
 					}
 					return tr.Submit(ctx, txn)
 				}}

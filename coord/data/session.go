@@ -40,6 +40,8 @@ var errSessionEnded = fmt.Errorf("%w: open a new session", tiers.ErrSessionExpir
 
 func (t *sessionTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	txn.Session, txn.SessionGuard = t.id, true
+	// A write that a rate limit has queued at the member would delay the session's locks.
+	txn.Waits = !txn.Waited
 	in := t.Tier.Submit(ctx, txn)
 	out := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {

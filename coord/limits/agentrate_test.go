@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -215,4 +216,38 @@ func TestRateLimitAppliesToGuardedWrites(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestThrottledDeleteThroughSessionDoesNotDelayItsLocks(t *testing.T) {
+	const children, rate = 100, 5
+	faketime.Test(t, func(t *testing.T) {
+		c, ctx := newGatedCluster(t, 1), t.Context()
+		for i := range children {
+			if _, err := c.quiet.Put(ctx, fmt.Sprint("/a/", i), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s, err := c.noisy.Session(ctx)
+		if err = errors.Join(err, c.gate.Set([]limits.Limit{{Path: "/a", Op: "delete", Rate: rate}})); err != nil {
+			t.Fatal(err)
+		}
+
+		began, deleted := time.Now(), make(chan error)
+		go func() { deleted <- data.Delete(ctx, s, "/a", data.Recursive()) }()
+		time.Sleep(2 * time.Second)
+		held, err := lock.New(s, "/locks/job").Acquire(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began) - 2*time.Second; took > time.Second {
+			t.Errorf("Acquire took %v, want at most 1s", took)
+		}
+
+		if err := errors.Join(held.Release(ctx), <-deleted); err != nil {
+			t.Fatal(err)
+		}
+		if took, want := time.Since(began), children/rate*time.Second/2; took < want {
+			t.Errorf("%d deletes at %d per second took %v, want at least %v", children, rate, took, want)
+		}
+	})
 }

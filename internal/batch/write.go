@@ -75,8 +75,12 @@ func (w writer) writeSingly(ctx context.Context, ops []tiers.Op) (errs []error) 
 		for i, op := range window {
 			sent[i] = w.submit(ctx, tiers.Txn{Ops: []tiers.Op{op}})
 		}
-		for _, p := range sent {
+		for i, p := range sent {
 			_, err := p.Wait(ctx)
+			// The member has rejected a throttled write instead of queuing it; see tiers.Txn.Waits.
+			if _, limited := errors.AsType[*tiers.LimitedError](err); limited && failure == nil {
+				_, err = tiers.Do(ctx, w.tier, tiers.Txn{Ops: slices.Concat(w.checks, window[i:i+1])})
+			}
 			errs = append(errs, err)
 			if retry.Transient(err) {
 				failure = err

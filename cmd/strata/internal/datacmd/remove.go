@@ -33,7 +33,8 @@ atomic, so other clients may see a partially deleted subtree. Every write checks
 so the command stops as soon as one fails. Conditions need a strong or readonly route.
 
 The command never prompts. --dry-run prints the paths that it would try to delete, parents first. It
-fails if part of the subtree cannot be listed, but does not check that each znode may be deleted.`,
+fails if part of the subtree cannot be listed, but does not check that each znode may be deleted.
+It cannot be combined with a condition.`,
 		Example: `  strata rm /config/limits
   strata rm -r /config/old --dry-run
   strata rm -r /config/old
