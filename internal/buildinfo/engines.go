@@ -14,7 +14,7 @@ func testedEngines() map[string]string {
 	return map[string]string{
 		"github.com/hashicorp/memberlist":     "v0.7.0",
 		"github.com/hashicorp/raft":           "v1.8.0",
-		"github.com/hashicorp/raft-boltdb/v2": "v2.3.0",
+		"github.com/hashicorp/raft-boltdb/v2": "v2.4.2",
 		"github.com/hashicorp/raft-wal":       "v0.4.0",
 	}
 }
