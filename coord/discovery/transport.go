@@ -31,11 +31,14 @@ import (
 //
 // For https://api/, an instance at an IP address needs a certificate for the name "api", unless
 // Base sets a ServerName or VerifyAddress is set. An instance at a host name needs one for that
-// host. To verify the service's name, Transport uses a copy of Base with its own connections, which
-// belong to the Watcher. [Transport.CloseIdleConnections] closes them, but that method of Base does
-// not. Base must then be an *http.Transport without DialTLSContext, an https:// proxy or
-// http2.ConfigureTransports, or a shard or fence transport with such a Base. Otherwise the request
-// fails unsent. Configure HTTP/2 with http.Transport.HTTP2.
+// host. To verify the service's name, Transport uses a clone of Base with its own connections,
+// which belong to the Watcher. [Transport.CloseIdleConnections] closes them, but that method of
+// Base does not. Base must then be an *http.Transport without DialTLSContext or an https:// proxy,
+// or a shard or fence transport with such a Base. Otherwise the request fails unsent.
+//
+// A clone is made on first use, and has only the exported fields of the http.Transport. It lacks
+// whatever RegisterProtocol or http2.ConfigureTransports has added, and always uses the HTTP/2
+// implementation of net/http. Configure that with http.Transport.HTTP2.
 //
 // With TLS 1.3, an instance rejects the caller's certificate only after the request has been sent.
 // That counts as a failed connection, but only an idempotent request fails over.
@@ -62,10 +65,10 @@ type Transport struct {
 	// Port names the HTTP port in Instance.Ports. Instances without it are skipped. If empty,
 	// Instance.Addr is used.
 	Port string
-	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
-	// A service that opens more than 100 connections within 90 seconds then gets a copy of it that
-	// keeps more idle connections, while half of the process's file descriptors are free. It gets
-	// none if the application has changed that transport's type or MaxIdleConns.
+	// Base sends the requests to the chosen instances. If it is nil, the Watcher uses a clone of
+	// http.DefaultTransport that keeps more idle connections. It uses http.DefaultTransport itself
+	// while half of the process's file descriptors are in use, or if the application has changed
+	// that transport's type, MaxIdleConns or Protocols.
 	//
 	// Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper

@@ -28,18 +28,11 @@ func TestConcurrentCallersReuseConnectionsWithoutBase(t *testing.T) {
 						calls.Wait()
 					}
 
-					// A service gets a larger pool once it has opened more connections than the default holds.
-					for int(s.accepted.Load()) <= standard.MaxIdleConns {
-						burst()
-					}
-					client.CloseIdleConnections()
-					before := s.accepted.Load()
-
 					for range 3 {
 						burst()
 						s.wantOpen(t, "between bursts", callers)
 					}
-					if got := s.accepted.Load() - before; got != callers {
+					if got := s.accepted.Load(); got != callers {
 						t.Errorf("connections for three bursts = %d, want %d", got, callers)
 					}
 					client.CloseIdleConnections()

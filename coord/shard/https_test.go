@@ -206,6 +206,48 @@ func TestHTTPSKeepsProtocolsOfBase(t *testing.T) {
 	})
 }
 
+func TestHTTPSVerifiesNameIfBaseHasOwnHTTP2(t *testing.T) {
+	configure := func(t *testing.T, base *http.Transport) {
+		//nolint:staticcheck // applications still use it
+		if _, err := http2.ConfigureTransports(base); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, setUp := range map[string]func(*testing.T, *http.Transport){
+		"xnet": configure,
+		"xnet after the first use": func(t *testing.T, base *http.Transport) {
+			base.CloseIdleConnections() // counts as its first use
+			configure(t, base)
+		},
+		"hook": func(t *testing.T, base *http.Transport) {
+			base.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{
+				"h2": func(string, *tls.Conn) http.RoundTripper {
+					t.Error("the hook of Base was called")
+					return http.NewFileTransport(http.Dir(t.TempDir()))
+				},
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWeb(t, func(t *testing.T, w *web) {
+				s := w.serveTLS("billing", "10.0.0.1")
+				base := w.trusting(s)
+				setUp(t, base)
+				// These requests leave idle connections that were verified for other names.
+				wantPost(t, &http.Client{Transport: base}, "https://"+primaryAddr, "200")
+				wantPost(t, w.client("shard", base), "https://billing/", "200 HTTP/2.0 billing")
+
+				before := s.requests.Load()
+				wantPost(t, w.client("discovery", base), "https://users/", "valid for billing, not users")
+				wantPost(t, w.client("shard", base), "https://users/", "valid for billing, not users")
+				if n := s.requests.Load() - before; n != 0 {
+					t.Errorf("requests that reached the other service = %d, want 0", n)
+				}
+			})
+		})
+	}
+}
+
 func TestHTTP2ConnectionKeepsPingsOfBaseAndClosesWithClient(t *testing.T) {
 	forEachStack(t, func(t *testing.T, w *web, stack string) {
 		base := w.trusting(w.serveTLS("users"))
@@ -295,16 +337,7 @@ func TestHTTPSFailsBeforeSendingIfBaseCannotVerifyName(t *testing.T) {
 		legacy.DialTLS = func(_, _ string) (net.Conn, error) { return nil, net.ErrClosed } //nolint:staticcheck // applications may still set it
 		dialing.DialTLSContext = dialing.DialContext
 		proxied.Proxy = http.ProxyURL(&url.URL{Scheme: "https", Host: primaryAddr})
-		configured, configuredLate := w.trusting(s), w.trusting(s)
-		configuredLate.CloseIdleConnections() // counts as its first use
-		for _, base := range []*http.Transport{configured, configuredLate} {
-			//nolint:staticcheck // applications still use it
-			if _, err := http2.ConfigureTransports(base); err != nil {
-				t.Fatal(err)
-			}
-		}
 		for name, base := range map[string]http.RoundTripper{
-			"x/net": configured, "x/net after the first use": configuredLate,
 			"http2.Transport": new(http2.Transport), //nolint:staticcheck // applications still use it
 			"wrapper":         wrapper{w.trusting(s)}, "DialTLSContext": dialing, "DialTLS": legacy,
 			"HTTPS proxy": proxied,

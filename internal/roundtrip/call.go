@@ -119,7 +119,7 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 	}()
 
 	if a.Pools != nil && progress.dialed.Load() {
-		a.Pools.countConnection()
+		a.Pools.checkDescriptors()
 	}
 
 	cause := context.Cause(ctx)

@@ -10,10 +10,8 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"reflect"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/strata-coord/strata/internal/sys/descriptors"
 )
@@ -23,11 +21,12 @@ import (
 //
 // http.DefaultTransport keeps 100 idle connections, and two per host. Requests rotate over the
 // instances, so with more than 100 in all services, each connection is evicted before its next use.
-// Without a base transport, a service therefore uses the default one only until it has opened more
-// than 100 connections within churnPeriod. It then gets a copy with higher limits.
+// Without a base transport, a service therefore uses its own copy of the default one, with higher
+// limits.
 //
-// All copies in the process share its descriptors. A service that opens connections while half of
-// them are in use closes the idle connections of its copies, and returns to the default transport.
+// All copies in the process share its descriptors. A service that opens a connection while half of
+// them are in use closes the idle connections of its copies. It then uses the default transport,
+// until it opens a connection while more are free.
 //
 // net/http verifies the host in the URL, which a transport has replaced with an instance's address.
 // IP addresses are reused, so a certificate for one does not identify the service. net/http can
@@ -39,13 +38,11 @@ import (
 // destination. The innermost of the nested transports, whose base is not [Nestable], makes the
 // copy. If it cannot, it fails the request.
 type Pools struct {
-	enlarged atomic.Bool // a nil base stands for the copy of http.DefaultTransport
+	// scarceDials counts the consecutive connections that were opened while descriptors were scarce.
+	scarceDials atomic.Int64
 
-	mu          sync.Mutex // guards the following fields
-	copies      map[poolKey]*http.Transport
-	opened      int // all connections so far
-	recent      int // the connections since periodStart
-	periodStart time.Time
+	mu     sync.Mutex // guards copies
+	copies map[poolKey]*http.Transport
 }
 
 type poolKey struct {
@@ -64,13 +61,10 @@ const (
 	maxIdlePerHost  = 256
 )
 
-const (
-	// churnPeriod is how long http.DefaultTransport keeps an idle connection.
-	churnPeriod = 90 * time.Second
-	// checkEvery is the number of new connections between checks of the descriptors. A service that
-	// needs fewer keeps them even while descriptors are scarce.
-	checkEvery = 16
-)
+// closeEvery is the number of new connections after which the copies close their idle ones again
+// while descriptors stay scarce. The default transport cannot replace a copy that verifies a name,
+// so this lets a small service reuse its connections even then.
+const closeEvery = 16
 
 // Nestable marks, by being embedded, a transport that sends all requests through this package.
 type Nestable struct{}
@@ -119,38 +113,28 @@ func isIP(host string) bool {
 	return err == nil
 }
 
-// countConnection records that a request has opened a connection, and chooses the transport that
-// later requests use in place of a nil base.
-func (p *Pools) countConnection() {
-	p.mu.Lock()
-	if now := time.Now(); now.Sub(p.periodStart) > churnPeriod {
-		p.periodStart, p.recent = now, 0
-	}
-	p.opened++
-	p.recent++
-	scarce := p.opened%checkEvery == 0 && descriptors.Scarce()
-	if scarce {
-		p.recent = 0
-		p.enlarged.Store(false)
-	} else if p.recent > standardMaxIdle {
-		p.enlarged.Store(true)
-	}
-	p.mu.Unlock()
-
-	if scarce {
+// checkDescriptors is called when a request has opened a connection.
+func (p *Pools) checkDescriptors() {
+	if !descriptors.Scarce() {
+		p.scarceDials.Store(0)
+	} else if p.scarceDials.Add(1)%closeEvery == 1 {
 		p.CloseIdleConnections()
 	}
 }
 
-// defaultTransport returns the transport that replaces a nil base. That is http.DefaultTransport
-// itself unless p is enlarged. It also is if the application has set its own limit, or if a copy
-// would behave differently. For example, a copy lacks the schemes that RegisterProtocol has added.
+// defaultTransport returns the transport that replaces a nil base. That is a copy of
+// http.DefaultTransport, except in these cases:
+//
+//   - Descriptors are scarce.
+//   - The application has changed that transport's type or MaxIdleConns.
+//   - It has set Protocols, as http2.ConfigureTransports does, whose settings a copy would lack.
+//   - The scheme is one that RegisterProtocol has added, which a copy would also lack.
 func (p *Pools) defaultTransport(scheme string) http.RoundTripper {
-	if p == nil || !p.enlarged.Load() {
+	if p == nil || p.scarceDials.Load() > 0 || scheme != "http" && scheme != "https" {
 		return http.DefaultTransport
 	}
 	base, ok := http.DefaultTransport.(*http.Transport)
-	if ok && base.MaxIdleConns == standardMaxIdle && (scheme == "http" || scheme == "https") {
+	if ok && base.MaxIdleConns == standardMaxIdle && base.Protocols == nil {
 		if t, err := p.transportFor(base, ""); err == nil {
 			return t
 		}
@@ -218,11 +202,9 @@ func copyTransport(base *http.Transport, serverName string) (*http.Transport, er
 		t.TLSClientConfig.ServerName = serverName
 	}
 
-	if hasOwnHTTP2(base) {
-		return nil, cannotVerify(serverName, "Base has its own HTTP/2 implementation, whose settings cannot be copied: use http.Transport.HTTP2 and ForceAttemptHTTP2 instead of http2.ConfigureTransports")
-	}
-	// Let net/http set up HTTP/2 anew. With a copied hook, it would assume that the application has
-	// done so. Without one, the copy would offer the protocol but be unable to use it.
+	// Let net/http set up HTTP/2 anew. A copied hook could lead to the connections of base, which
+	// were verified for other names. Without a hook, the copy would offer the protocol but be unable
+	// to use it.
 	if base.TLSNextProto["h2"] != nil {
 		t.TLSNextProto, t.ForceAttemptHTTP2 = nil, true
 	}
@@ -237,20 +219,6 @@ func copyTransport(base *http.Transport, serverName string) (*http.Transport, er
 		}
 	}
 	return t, nil
-}
-
-// hasOwnHTTP2 reports whether t has HTTP/2 settings other than its exported fields. x/net/http2
-// registers such settings, which only an unexported field shows. Other implementations install a
-// hook, whose code differs from that of a new transport's hook.
-func hasOwnHTTP2(t *http.Transport) bool {
-	registered := reflect.ValueOf(t).Elem().FieldByName("h2Config")
-	if registered.IsValid() && !registered.IsZero() {
-		return true
-	}
-	var standard http.Transport
-	standard.CloseIdleConnections() // installs the hook
-	hook, standardHook := t.TLSNextProto["h2"], standard.TLSNextProto["h2"]
-	return hook != nil && reflect.ValueOf(hook).Pointer() != reflect.ValueOf(standardHook).Pointer()
 }
 
 // CloseIdleConnections closes the idle connections of all copies.

@@ -2,7 +2,6 @@ package roundtrip_test
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
@@ -89,9 +88,8 @@ func (x *instances) dialsOfRound(base http.RoundTripper, n int) int {
 func TestDefaultBaseKeepsConnectionsToManyInstancesUntilTheyExpire(t *testing.T) {
 	withInstances(t, func(t *testing.T, x *instances) {
 		x.dialsOfRound(nil, 1000)
-		x.dialsOfRound(nil, 1000) // replaces the connections of http.DefaultTransport
 		if got := x.dialsOfRound(nil, 1000); got != 0 {
-			t.Errorf("new connections in the third round = %d, want 0", got)
+			t.Errorf("new connections in the second round = %d, want 0", got)
 		}
 		time.Sleep(x.standard.IdleConnTimeout + time.Second)
 		if got := x.open.Load(); got != 0 {
@@ -100,22 +98,10 @@ func TestDefaultBaseKeepsConnectionsToManyInstancesUntilTheyExpire(t *testing.T)
 	})
 }
 
-func TestSmallServiceUsesDefaultTransport(t *testing.T) {
-	withInstances(t, func(t *testing.T, x *instances) {
-		for range 3 { // the connections expire, so that the total exceeds 100
-			time.Sleep(2 * x.standard.IdleConnTimeout)
-			x.dialsOfRound(nil, 100)
-			if got := x.dialsOfRound(x.standard, 100); got != 0 {
-				t.Errorf("new connections through http.DefaultTransport = %d, want 0", got)
-			}
-		}
-	})
-}
-
 func TestSmallServicesThatExceedDefaultTransportTogetherKeepConnections(t *testing.T) {
 	withInstances(t, func(t *testing.T, x *instances) {
 		services := make([]roundtrip.Pools, 10)
-		for range 5 {
+		for range 2 {
 			x.dials.Store(0)
 			for i := range 500 {
 				if err := sendTo(&services[i%10], nil, "http://api/", i); err != nil {
@@ -125,7 +111,7 @@ func TestSmallServicesThatExceedDefaultTransportTogetherKeepConnections(t *testi
 			}
 		}
 		if got := x.dials.Load(); got != 0 {
-			t.Errorf("new connections in the fifth round = %d, want 0", got)
+			t.Errorf("new connections in the second round = %d, want 0", got)
 		}
 	})
 }
@@ -139,12 +125,6 @@ func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 			return nil
 		},
 		"own HTTP/2": func(t *http.Transport) http.RoundTripper { http2.ConfigureTransports(t); return nil }, //nolint:staticcheck // applications still call it
-		"own HTTP/2 hook": func(t *http.Transport) http.RoundTripper {
-			t.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{
-				"h2": func(string, *tls.Conn) http.RoundTripper { return nil },
-			}
-			return nil
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withInstances(t, func(t *testing.T, x *instances) {
@@ -161,7 +141,6 @@ func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 
 func TestDefaultBaseKeepsRegisteredProtocols(t *testing.T) {
 	withInstances(t, func(t *testing.T, x *instances) {
-		x.dialsOfRound(nil, 101)
 		x.standard.RegisterProtocol("own", transportFunc(func(*http.Request) (*http.Response, error) {
 			return &http.Response{Body: http.NoBody}, nil
 		}))
