@@ -48,7 +48,7 @@ func parseAdminUser(name string, value *document.Node) (users []admin.User, err 
 		field := value.Items[i]
 		switch {
 		case field.IsScalar() && field.Text == "":
-			return nil, errors.New("a key has no value: want role, token or certificate, each with a value")
+			return nil, errors.New("a key has no value: want role, token or certificate, each with a colon, a space and a value")
 		case key == "token":
 			if tokens, err = authfile.Tokens(field); err != nil {
 				return nil, err

@@ -10,7 +10,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/strata-coord/strata/internal/text/lazyre"
 	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
@@ -22,19 +21,14 @@ var ErrNotMapping = errors.New("want lines of KEY: VALUE")
 
 // These errors do not quote the file, because an unquoted password can look like a tag or an alias.
 var (
-	errTag       = errors.New(`the YAML tag is unsupported or does not match its value: remove it, or quote a value that starts with "!"`)
-	errAnchor    = errors.New(`the YAML anchor has no value: quote a value that starts with "&"`)
-	errAlias     = errors.New(`the YAML alias has no anchor: quote a value that starts with "*"`)
-	errEscape    = errors.New(`a backslash in double quotes starts an invalid YAML escape: use single quotes, or write a path with forward slashes`)
-	errLineBreak = errors.New(`a Unicode line break (U+0085, U+2028 or U+2029) would change the value: remove it, or write it as an escape in double quotes`)
-	errMerge     = errors.New(`the YAML merge key "<<" is unsupported: repeat the keys`)
-	errKey       = errors.New("the YAML key is a list or a mapping: want a name")
-	errAliasing  = fmt.Errorf("the YAML aliases stand for more than %d values", maxAliasedNodes)
+	errTag      = errors.New(`the YAML tag is unsupported or does not match its value: remove it, or quote a value that starts with "!"`)
+	errAnchor   = errors.New(`the YAML anchor has no value or no valid name: quote a value that starts with "&"`)
+	errAlias    = errors.New(`the YAML alias has no anchor: quote a value that starts with "*"`)
+	errMerge    = errors.New(`the YAML merge key "<<" is unsupported: repeat the keys`)
+	errKey      = errors.New("the YAML key is a list or a mapping: want a name")
+	errHidden   = errors.New(`the text follows an empty YAML document: remove it, or remove the lines "---" before it`)
+	errAliasing = fmt.Errorf("the YAML aliases stand for more than %d values", maxAliasedNodes)
 )
-
-// foldedLineBreak matches the characters that the library takes for line ends, where it would
-// silently replace them or drop the adjacent white space.
-var foldedLineBreak = lazyre.New(`\x{85}|[ \t][\x{2028}\x{2029}]|[\x{2028}\x{2029}]\s`)
 
 // Entry is a key of the top-level mapping of a YAML file, with its value.
 type Entry struct {
@@ -53,27 +47,38 @@ type Entry struct {
 
 // ParseEntries parses a YAML file of settings or credentials. It differs from [Parse] in these ways:
 //
-//   - It accepts the spellings that [respell] lists.
+//   - It follows YAML 1.2 where the library does not; see [respell].
 //   - Only a syntax error fails the file. Other faults belong to an entry, and keys may repeat.
 //   - No error quotes the file. A syntax error is an *Error with a line.
 //   - Invalid UTF-8 is read as U+FFFD.
-//   - The file may have any number of documents. An empty one ends it.
+//   - The file may have any number of documents. Each one after an empty document is a single faulty
+//     entry, because releases up to 0.12.0 ignored it, and it may grant access.
 func ParseEntries(data []byte) (entries []Entry, err error) {
 	defer finish(new(YAML), &err)
 	if data, err = textfile.Normalize(data); err != nil {
 		return nil, err
 	}
-	text := respell(string([]rune(string(data))))
-	if at := foldedLineBreak().FindStringIndex(text); at != nil {
-		return nil, &Error{Line: 1 + strings.Count(text[:at[0]], "\n"), Err: errLineBreak}
-	}
+	text, invalid := respell(string([]rune(string(data))))
 	roots, err := parseStream(text)
-	if err != nil {
+	// An unclosed bracket can cause an error of respell, and a line break one of the library.
+	if err != nil && !errors.Is(invalid, errLineBreak) {
 		return nil, locateSyntaxError(text, err)
+	}
+	if invalid != nil {
+		return nil, invalid
 	}
 
 	var r entryReader
+	var afterEmpty bool
 	for i, root := range roots {
+		if root.Tag == "!!null" {
+			afterEmpty = true
+			continue
+		}
+		if afterEmpty {
+			entries = append(entries, Entry{Value: &Node{Line: root.Line}, Document: i, Err: errHidden})
+			continue
+		}
 		if root.Kind != yaml.MappingNode || root.Style&yaml.TaggedStyle != 0 {
 			entries = append(entries, Entry{Value: &Node{Line: root.Line}, Document: i, Err: ErrNotMapping})
 			continue
@@ -89,7 +94,7 @@ func ParseEntries(data []byte) (entries []Entry, err error) {
 	return entries, nil
 }
 
-// parseStream returns the roots of the documents before the first empty one, except for null.
+// parseStream returns the roots of the documents, except for an explicit null such as "~".
 func parseStream(text string) (roots []*yaml.Node, err error) {
 	for stream := newYAMLDecoder([]byte(text)); ; {
 		var doc yaml.Node
@@ -98,10 +103,8 @@ func parseStream(text string) (roots []*yaml.Node, err error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if root := doc.Content[0]; root.Tag != "!!null" {
+		if root := doc.Content[0]; root.Tag != "!!null" || root.Value == "" {
 			roots = append(roots, root)
-		} else if root.Value == "" {
-			return roots, nil
 		}
 	}
 }
@@ -125,8 +128,8 @@ func locateSyntaxError(text string, err error) error {
 	return located
 }
 
-// tagOf returns the tag of y as written, or "" if it has none. For an alias without an anchor, it
-// returns that alias.
+// tagOf returns the tag of y as written, or "" if it has none. For a malformed anchor or an alias
+// without an anchor, it returns that token.
 func tagOf(y *yaml.Node) string {
 	if y.Style&yaml.TaggedStyle == 0 {
 		return ""
@@ -135,12 +138,13 @@ func tagOf(y *yaml.Node) string {
 }
 
 func marksOf(y *yaml.Node) (marks []string) {
-	if tag := tagOf(y); y.Kind == yaml.AliasNode || strings.HasPrefix(tag, "*") {
+	tag := tagOf(y)
+	if y.Kind == yaml.AliasNode || strings.HasPrefix(tag, "*") {
 		marks = append(marks, "*")
-	} else if tag != "" {
+	} else if tag != "" && tag[0] != '&' {
 		marks = append(marks, tag)
 	}
-	if y.Anchor != "" {
+	if y.Anchor != "" || strings.HasPrefix(tag, "&") {
 		marks = append(marks, "&")
 	}
 	return marks
@@ -222,7 +226,7 @@ func (r *entryReader) read(y *yaml.Node) (*Node, error) {
 // checkMarks accepts only the tags of YAML's core schema, and anchors with a value.
 func checkMarks(y *yaml.Node) error {
 	tag := tagOf(y)
-	if name, verbatim := strings.CutPrefix(tag, "!<tag:yaml.org,2002:"); verbatim {
+	if name, verbatim := strings.CutPrefix(tag, "!<tag:yaml.org,2002:"); verbatim && strings.HasSuffix(name, ">") {
 		tag = "!!" + strings.TrimSuffix(name, ">")
 	}
 	untagged := yaml.Node{Kind: y.Kind, Style: y.Style &^ yaml.TaggedStyle, Value: y.Value}
@@ -230,7 +234,7 @@ func checkMarks(y *yaml.Node) error {
 	switch {
 	case strings.HasPrefix(tag, "*"):
 		return errAlias
-	case tag == "" && y.Tag == "!!null" && y.Anchor != "":
+	case strings.HasPrefix(tag, "&"), tag == "" && y.Tag == "!!null" && y.Anchor != "":
 		return errAnchor
 	case tag == "", tag == untagged.ShortTag(), isText && y.Kind == yaml.ScalarNode:
 		return nil

@@ -37,8 +37,7 @@ func describe(n *Node) string {
 	return fmt.Sprint(items)
 }
 
-// Release 0.11.0 used a more lenient YAML library, so operators' files contain these spellings.
-func TestEntriesKeepMeaningOfHandwrittenFiles(t *testing.T) {
+func TestEntriesFollowYAML12(t *testing.T) {
 	for _, c := range handwrittenFiles {
 		entries, err := ParseEntries([]byte(c.text))
 		var got []string
@@ -59,42 +58,39 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"addresses", "a: :2181\nb: h:1,i:2\nc: ::1\nd: 2001:db8::1", "a=<:2181> b=<h:1,i:2> c=<::1> d=<2001:db8::1>"},
 	{"addresses in brackets", "k: [:2181, ::1, h:1]\nz: {a: :80, b: h:1}", "k=[<:2181> <::1> <h:1>] z=[a=<:80> b=<h:1>]"},
 	{"URL in brackets", "k: {a: /up?all=1, http://h: [?a, b?]}", "k=[a=</up?all=1> http://h=[<?a> <b?>]]"},
-	{"header in brackets", "k: {h: Host: a, t: a]b}", "k=[h=<Host: a> t=<a]b>]"},
-	{"no space after colon", `k: {role:read,token:"a,b", at:h:80, l:[a,b]}`,
-		"k=[role=<read> token=<a,b> at=<h:80> l=[<a> <b>]]"},
-	{"brackets on several lines", "k: {\n\ta: b, # it's\n\tc:d\n}\nz: [a\n  b]", "k=[a=<b> c=<d>] z=[<a b>]"},
-	{"passwords", "a: ,x\nb: }x\nc: ?\nd: a#b #c\ne: it's\nf: a\x7fb\ng:\n- %x", "a=<,x> b=<}x> c=<?> d=<a#b> e=<it's> f=<a\x7fb> g=[<%x>]"},
+	{"no space after colon", `k: {role:read, "t":a, l:[a,b], e:, 'm':{a: b}}`, "k=[role:read=<> t=<a> l=[<a> <b>] e=<> m=[a=<b>]]"},
+	{"explicit key in brackets", "k: {? a : b, ?c: -d}", "k=[a=<b> ?c=<-d>]"},
+	{"brackets on several lines", "k: {\n \ta: b, # it's\n\t\n# c\n  c: d\n}\nz: [a\n  b]", "k=[a=<b> c=<d>] z=[<a b>]"},
+	{"passwords", "a: x,\nb: x}\nc: ?x\nd: a#b #c\ne: it's\nf: 'a\x7f\"\\b'\ng:\n- x%", "a=<x,> b=<x}> c=<?x> d=<a#b> e=<it's> f=<a\x7f\"\\b> g=[<x%>]"},
 	{"escapes of JSON", `k: ["a\/b", "\\/", "\ud83c\udf89", "\u00e9", '\/''']`, `k=[<a/b> <\/> <🎉> <é> <\/'>]`},
 	{"JSON", "\t{\n\t\"k\":\"v\",\n\t\"n\": 1.0\n}", "k=<v> n=<1.0>"},
 	{"tabs on blank lines", "\t\n\t# c\nk: v\n\t\n\t# c\nz: 1", "k=<v> z=<1>"},
-	{"tabs between tokens", "k:\tv\t# c\nl:\n  -\ta\n  \t- b\n", "k=<v> l=[<a> <b>]"},
-	{"tab in a value", "k: a\tb\nz: 'a\tb'", "k=<ab> z=<a\tb>"},
-	{"script", "k:\n- e: |\n    a # b\n    \t{c:d}\n\n    # it's\n  z: {a:b}\n", "k=[[e=<a # b\n\t{c:d}\n\n# it's> z=[a=<b>]]]"},
-	{"script in a list", "k:\n  - >\n   a\n   *b\n  - {a:b}\n", "k=[<a *b> [a=<b>]]"},
-	{"continued value", "k: a\n  'b\n  *c\nz: {a:b}", "k=<a 'b *c> z=[a=<b>]"},
-	{"tab in a continued value", "k: a\n  b\tc\t# d\nz: 1", "k=<a bc> z=<1>"},
-	{"options on their own lines", "k:\n- e: curl\n    now\n    -H 'Host: a'\n    url \n\n  z: 1", "k=[[e=<curl now -H 'Host: a' url> z=<1>]]"},
-	{"comment among options", "k: a\n  -b\n  # c\n  -d\n    e\nz: 1", "k=<a -b # c -d\n  e> z=<1>"},
-	{"misindented list", "k:\n  - a\n   - b # c\n  - d\n", "k=[<a - b # c> <d>]"},
-	{"comment below a script", "k: |\n a\n# b\nz: 1", "k=<a> z=<1>"},
+	{"tabs between tokens", "k:\tv\t# c\nl:\n  -\ta\n  - \t[b]\nm:\n \tc", "k=<v> l=[<a> [<b>]] m=<c>"},
+	{"tab in a value", "k: a\tb\nl: [a\tb, a\t?]\nz: 'a\tb'", "k=<a\tb> l=[<a\tb> <a\t?>] z=<a\tb>"},
+	{"script", "k:\n- e: |\n    a # b\n    \t{c:d}\n\n    # it's\n  z: {a: b?}\n", "k=[[e=<a # b\n\t{c:d}\n\n# it's> z=[a=<b?>]]]"},
+	{"script in a list", "k:\n  - >\n   a\n   *b\n  - {a: b?}\n", "k=[<a *b> [a=<b?>]]"},
+	{"continued value", "k: a\n  'b\n  *c\nz: {a: b?}", "k=<a 'b *c> z=[a=<b?>]"},
+	{"tab in a continued value", "k: a\n  b\tc\t# d\nz: 1", "k=<a b\tc> z=<1>"},
+	{"options on their own lines", "k:\n- e: curl\n    -f\n      url \n\n  z: 1", "k=[[e=<curl -f url> z=<1>]]"},
+	{"misindented list", "k:\n  - a\n   - b # c\n  - d\n", "k=[<a - b> <d>]"},
+	{"comment below a script", "k: |\n a\n# b\n\t\nz: 1", "k=<a> z=<1>"},
 	{"script that starts with a tab", "k: |\n  \ta\nz: 1", "k=<a> z=<1>"},
 	{"script with tabs in a list", "k:\n- e: |- # c\n\n     \ta\n     \tb\n- >\n \tc", "k=[[e=<a\n\tb>] <c>]"},
 	{"script with a tab and an indicator", "k: |2\n  \ta", "k=<a>"},
-	{"tab below an empty script", "k:\n a: |\n \tb: 1", "k=[a=<> b=<1>]"},
 	{"comment below a value", "k: v\n  # Z\x1b\nz: 1", "k=<v> z=<1>"},
 	{"value below its key in brackets", "k: {a:\n  h:1}", "k=[a=<h:1>]"},
 	{"continued value in brackets", "k: {e: a\n  && b?c\n\n  'd', z: [1\n  *2]\n}", "k=[e=<a && b?c\n'd'> z=[<1 *2>]]"},
 	{"bracket on the next line", "k: [/a?b\n]", "k=[</a?b>]"},
 	{"continued quote", "k: \"a\n  # b\"", "k=<a # b>"},
-	{"value below its key", "k:\nv\nl:\n[a]\nm: # c\n  w\n", "k=<v> l=[<a>] m=<w>"},
+	{"value below its key", "k:\n v\nl:\n [a]\nm: # c\n  w\n", "k=<v> l=[<a>] m=<w>"},
 	{"comments in any encoding", "# Z\xfcrich \x1b\u0085x\nk: v # \u2028z: 1", "k=<v>"},
-	{"anchors", "a: &my.dir /d\nb: *my.dir\nc: &größe [1]\nd: {e: *größe}\nf: * my.dir", "a=</d> b=</d> c=[<1>] d=[e=[<1>]] f=</d>"},
+	{"anchors", "a: &my.dir /d\nb: *my.dir\nc: &größe [1]\nd: {e: *größe}", "a=</d> b=</d> c=[<1>] d=[e=[<1>]]"},
 	{"CRLF and BOM", "\ufeffk: |\r\n  a\r\n  b\r\nz: 1\r\n", "k=<a\nb> z=<1>"},
 	{"directive", "%YAML 1.2\n---\nk: v\n...\n", "k=<v>"},
 	{"several documents", "---\na: 1\n---\nb: 2\n...\nc: 3\n", "a=<1> b=<2> c=<3>"},
 	{"null document", "a: 1\n---\n~\n---\nb: 2\n", "a=<1> b=<2>"},
-	{"line separator in quotes", "k: 'a\u2028b'", "k=<a\u2028b>"},
-	{"empty document", "a: 1\n---\n---\nb: 2\n", "a=<1>"},
+	{"Unicode line breaks", "k: 'a \u2028b'\nl: \"a\u0085\"\nm: a\n  b\u2029z # \u2028y: 1", "k=<a \u2028b> l=<a\u0085> m=<a b\u2029z>"},
+	{"end markers", "...\na: 1\n... # c\n...\n\n---\nb: |\n 2\n...\n%YAML 1.1\n---\nc: 3\n---\n", "a=<1> b=<2> c=<3>"},
 }
 
 func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
@@ -108,9 +104,8 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 		"bob:\n\ta: hunter2\n":          "line 5: found character that cannot start any token: indent with spaces",
 		"bob: [{a: hunter2,}}]\n":       "line 4: did not find expected ',' or ']'",
 		"bob: x\n  a:\n  - hunter2\n":   "line 5: mapping values are not allowed",
-		"bob: 'hunter2\u0085'\n":        "line 4: a Unicode line break",
 		"bob: |\n  hunter2 \u2028\n":    "line 5: a Unicode line break",
-		"bob: x\n  -y\u0085\n  z\n":     "line 5: a Unicode line break",
+		"bob: |\n  hunter2\u2028z: 1\n": "line 5: a Unicode line break",
 		"bob: x\n  # y\n  -hunter2\n":   "line 6: did not find expected key",
 		"bob: x # y\n  hunter2\n":       "line 5: did not find expected key",
 		"bob: |\n  x\n# y\n  hunter2\n": "line 7: did not find expected key",
@@ -119,6 +114,28 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 		"bob: {x: y\n  z: hunter2}\n":   "line 4: did not find expected ',' or '}'",
 		"bob: [x\n  [hunter2]\n":        "line 4: did not find expected ',' or ']'",
 		"bob: |\n          \thunter2\n": "line 5: found a tab character",
+		"bob: ,hunter2":                 "line 4: did not find expected node content",
+		"bob: %hunter2\u2028":           "line 4: found character",
+		"bob: - hunter2\u2028":          "line 4: block sequence entries",
+		"bob: hunter2\x7f":              "line 4: control characters",
+		"bob: {a: x: hunter2}":          "line 4: did not find expected ',' or '}'",
+		"bob: {a: ${hunter2}}":          "line 4: did not find expected ',' or '}'",
+		"bob: [hunter2, -]":             "line 4: did not find expected node content",
+		"bob:\nhunter2\nz: 1\n":         "line 5: could not find expected ':'",
+		"bob:\n|\n hunter2\n":           "line 5: the line belongs to a value",
+		"bob: x\n  -H 'A: hunter2'\n":   "line 5: mapping values are not allowed",
+		"bob:\n  \t- hunter2\n":         "line 5: found character that cannot start any token",
+		"bob:\n-\ta: hunter2\n":         "line 5: found character that cannot start any token",
+		"bob: |\n  hunter2\n\t\n  x\n":  "line 6: found a tab character",
+		"bob: 'hunter2\ncy: x'\n":       "line 5: the line belongs to a value",
+		"bob: 'hunter2\n# x'\n":         "line 5: the line belongs to a value",
+		"bob: [\n x,\n\thunter2\n]\n":   "line 6: the line belongs to a value",
+		"bob:\n  a: [hunter2\n]\n":      "line 6: the line belongs to a value",
+		"---\n{bob: hunter2?\n---\n}":   "line 6: the line belongs to a value",
+		"bob: 'hunter2'#x\n":            "line 4: a comment needs a space",
+		"bob: \"x\n  hunter2\\'\"":      "line 5: a backslash",
+		"bob: \"hunter2\\\u2028\"":      "line 4: a backslash",
+		"---\n---\nbob: [hunter2":       "line 6: did not find expected ',' or ']'",
 		"bob: @hunter2":                 "line 4: found character",
 		`bob: "C:\hunter2"`:             "line 4: a backslash",
 		`bob: "C:\Users\hunter2"`:       "line 4: a backslash",
@@ -135,7 +152,8 @@ func TestSyntaxErrorOfEntriesHasLineAndNoSecret(t *testing.T) {
 func TestRespellingEndsForAnySequenceOfPunctuation(t *testing.T) {
 	var extend func(text string, more int)
 	extend = func(text string, more int) {
-		if got, want := strings.Count(respell(text), "\n"), strings.Count(text, "\n"); got != want {
+		respelled, _ := respell(text)
+		if got, want := strings.Count(respelled, "\n"), strings.Count(text, "\n"); got != want {
 			t.Errorf("respell(%q) has %d line ends, want %d", text, got, want)
 		}
 		for _, c := range "[]{},:-a \n" {
@@ -145,6 +163,12 @@ func TestRespellingEndsForAnySequenceOfPunctuation(t *testing.T) {
 		}
 	}
 	extend("k: ", 4)
+}
+
+func TestMalformedAnchorIsMarkedAsAnchor(t *testing.T) {
+	if got := lastEntry(t, "k: &a,b /x").Marks; !slices.Equal(got, []string{"&"}) {
+		t.Errorf("Marks = %q, want &", got)
+	}
 }
 
 func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {
@@ -165,12 +189,12 @@ func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {
 }
 
 func TestYAMLIsConvertedToJSONInOrder(t *testing.T) {
-	const text = "z: {type:string, pattern: ^a?$}\na: [True, 0x10, 010, 089, .5, 1.10, ~, yes]"
-	const want = `{"z":{"type":"string","pattern":"^a?$"},"a":[true,16,8,"089",0.5,1.10,null,"yes"]}`
+	const text = "z: {type: string, pattern: ^a?$, b:c: null, d: }\na: [True, 0x10, 010, 089, .5, 1.10, ~, yes]"
+	const want = `{"z":{"type":"string","pattern":"^a?$","b:c":null,"d":null},"a":[true,16,8,"089",0.5,1.10,null,"yes"]}`
 	if got, err := YAMLToJSON([]byte(text)); err != nil || string(got) != want {
 		t.Errorf("YAMLToJSON = %s, %v; want %s", got, err, want)
 	}
-	for _, text := range []string{"a: .inf", "a: !ENV x", "a: \xff", ""} {
+	for _, text := range []string{"a: .inf", "a: !ENV x", "a: \xff", "", "a: [b]#c", "a: [{type:string}]"} {
 		if got, err := YAMLToJSON([]byte(text)); err == nil {
 			t.Errorf("YAMLToJSON(%q) = %s, want an error", text, got)
 		}
@@ -221,18 +245,24 @@ func TestYAMLThatCannotBeAppliedIsReported(t *testing.T) {
 		fmt.Fprintf(&bomb, "- &a%d [*a%d, *a%[2]d]\n", i+1, i)
 	}
 	for text, want := range map[string]error{
-		"k: !ENV /x":             errTag,
-		"k: !!binary eA==":       errTag,
-		"k: !!null /x":           errTag,
-		"k: [a, !ENV b]":         errTag,
-		"k: {a: !ENV b}":         errTag,
-		"k: !secret\n":           errTag,
-		"j: !secret\nk: !secret": errTag,
-		"!ENV k: /x":             errTag,
-		"j: &d !ENV /x\nk: *d":   errTag,
-		"k: !se{cr%et":           errTag,
-		"k: ! secret":            errTag,
-		"k: & \n  secret":        errTag,
+		"k: !ENV /x":                   errTag,
+		"k: !!binary eA==":             errTag,
+		"k: !!null /x":                 errTag,
+		"k: [a, !ENV b]":               errTag,
+		"k: {a: !ENV b}":               errTag,
+		"k: !secret\n":                 errTag,
+		"j: !secret\nk: !secret":       errTag,
+		"!ENV k: /x":                   errTag,
+		"j: &d !ENV /x\nk: *d":         errTag,
+		"k: !se{cr%et":                 errTag,
+		"k: ! secret":                  errTag,
+		"k: & \n  secret":              errAnchor,
+		"k: &se,cret x":                errAnchor,
+		"j: &a x\nk: * a":              errAlias,
+		"j: &a x\n---\nk: *a":          errAlias,
+		"k: !<tag:yaml.org,2002:str x": errTag,
+		"---\n---\nk: secret":          errHidden,
+		"j: 1\n---\n# c\n---\ni: 1\n---\nk: secret": errHidden,
 		"k: !x [a]":              errTag,
 		"k: !!str [a]":           errTag,
 		"k: *se$cr.et\n":         errAlias,
@@ -258,7 +288,8 @@ func FuzzParseEntries(f *testing.F) {
 		f.Add(c.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if got, want := strings.Count(respell(text), "\n"), strings.Count(text, "\n"); got != want {
+		respelled, _ := respell(text)
+		if got, want := strings.Count(respelled, "\n"), strings.Count(text, "\n"); got != want {
 			t.Errorf("respell(%q) has %d line ends, want %d", text, got, want)
 		}
 		if _, err := ParseEntries([]byte(text)); strings.Contains(fmt.Sprint(err), "panic") {

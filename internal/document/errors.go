@@ -16,6 +16,7 @@ var (
 	errDepth      = fmt.Errorf("more than %d levels of nesting", maxDepth)
 	errBareTag    = errors.New("a YAML tag has no value: quote strings that start with !")
 	errUnknownTag = errors.New("unknown YAML tag: quote strings that start with !")
+	errJoinedKey  = errors.New("a YAML key contains a colon and has no value: add a space after the colon, or the value null")
 	errDuplicate  = errors.New("duplicate key")
 	errExpansion  = errors.New("YAML aliases or dotenv references expand to too much data")
 )

@@ -2,6 +2,7 @@ package document
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"encoding/json/jsontext"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/strata-coord/strata/internal/text/textfile"
 )
@@ -190,21 +192,40 @@ func (n *Node) JSON() ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// YAMLToJSON converts a YAML file to JSON on one line, with its keys in their order. It accepts the
-// spellings that [respell] lists.
+// YAMLToJSON converts a YAML file to JSON on one line, with its keys in their order. It follows
+// YAML 1.2 where the library does not; see [respell].
 func YAMLToJSON(data []byte) ([]byte, error) {
 	text, err := ReadText(data)
 	if err != nil {
 		return nil, err
 	}
-	d, err := Parse([]byte(respell(string(text))), YAML)
-	if err != nil {
+	respelled, invalid := respell(string(text))
+	d, err := Parse([]byte(respelled), YAML)
+	if err = cmp.Or(err, invalid); err != nil {
+		return nil, err
+	}
+	if err := checkJoinedKeys(d.Root); err != nil {
 		return nil, err
 	}
 	spellAsJSON(d.Root)
 	compact := jsontext.Value(appendJSON(nil, d.Root))
 	err = compact.Compact() // fails for .inf and .nan
 	return compact, err
+}
+
+// checkJoinedKeys rejects a mapping such as {type:string}. YAML reads it as one key without a value,
+// which a JSON Schema would silently ignore.
+func checkJoinedKeys(n *Node) error {
+	for i, item := range n.Items {
+		hasNoValue := item.Kind == Null && item.Text == ""
+		if n.Kind == Map && hasNoValue && strings.Contains(n.Keys[i], ":") {
+			return &Error{Line: item.Line, Err: errJoinedKey}
+		}
+		if err := checkJoinedKeys(item); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // spellAsJSON rewrites the numbers and booleans that only YAML allows, such as 0x10 and True.

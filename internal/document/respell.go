@@ -3,98 +3,108 @@ package document
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/strata-coord/strata/internal/text/lazyre"
 )
 
-// respell rewrites the spellings that operators' files contain, but that the YAML library rejects
-// or reads differently. It empties comments, and keeps everything on its line.
+// respell makes the YAML library, which implements YAML 1.1, read text as YAML 1.2 specifies. It
+// rewrites the valid spellings that the library rejects or misreads, and keeps everything on its
+// line:
 //
-//	Input                      Output
-//	{role:read}                {role: read}
-//	{path: /up?all, at: :80}   {path: "/up?all", at: ":80"}
-//	password: ,abc             password: ",abc"
-//	"a\/b"                     "a/b"
-//	tabs between tokens        spaces, or nothing in an indentation
-//	| before an initial tab    |2; see [respeller.blockHeader]
-//	a value below its key      the value, indented
-//	a value continued by -x    the value, in quotes; see [respeller.foldOptions]
-//	&my.name, *my.name         &1, *1
+//	Input                         Output
+//	{path: /up?all, at: :80}      {path: "/up?all", at: ":80"}
+//	{a:, b:[c]}                   {a: , b: [c]}
+//	"a\/b", "\ud83c\udf89"        the characters of these JSON escapes
+//	U+2028 in a scalar            an escape, because the library takes it for a line end
+//	a comment                     #, for the same reason
+//	tabs before a value           spaces
+//	| before an initial tab       |2; see [respeller.blockHeader]
+//	... before a bare document    ---
+//	&my.name, *my.name            &1, *1
 //
-// A custom tag, and an alias without an anchor, become an [escapedTag]. They are usually the start
-// of an unquoted password, and would otherwise be a syntax error of the whole file.
+// A custom tag, a malformed anchor and an alias without an anchor become an [escapedTag]. They are
+// usually the start of an unquoted password, and would otherwise fail the whole file.
+//
+// Invalid YAML stays invalid. If the library might accept it nevertheless, respell returns an
+// *Error along with the text. Like most parsers, it tolerates control characters in comments, and a
+// closing bracket in the column of its key.
 //
 // Stored values are not respelled, because applications also read them with other parsers.
-func respell(text string) string {
-	r := respeller{rest: text, parent: -1, anchors: make(map[string]int)}
+func respell(text string) (string, error) {
+	r := respeller{text: text, rest: text, parent: -1, anchors: make(map[string]int)}
 	for r.rest != "" {
 		r.line()
 	}
-	return r.out.String()
+	return r.out.String(), r.err
 }
 
 // escapedTag is the prefix of the tags that respell creates. The original token follows it.
 const escapedTag = "!escaped:"
 
-// respeller splits YAML into tokens, but does not validate it. What it does not recognize, it
-// leaves for the library.
-type respeller struct {
-	rest    string
-	out     strings.Builder
-	anchors map[string]int // numbers the names, because the library allows few characters in them
-
-	parent int       // the column of the last key or dash
-	value  valueForm // of the value after that key or dash
-}
-
-// valueForm determines the meaning of the lines that follow a value.
-type valueForm int
-
-const (
-	missingValue valueForm = iota // the next line may have the value
-	plainValue                    // indented lines continue it, unless they are comments
-	blockValue                    // indented lines continue it
-	completeValue
+// These errors do not quote the file, which may contain passwords.
+var (
+	errComment   = errors.New(`a comment needs a space before its "#"`)
+	errEscape    = errors.New(`a backslash in double quotes starts an invalid YAML escape: use single quotes, or write a path with forward slashes`)
+	errIndent    = errors.New("the line belongs to a value: indent it with more spaces than its key")
+	errLineBreak = errors.New(`a Unicode line break (U+0085, U+2028 or U+2029) would change the value: remove it, or write it as an escape in double quotes`)
 )
 
+// respeller splits YAML into tokens. What it does not recognize, it leaves for the library.
+type respeller struct {
+	text, rest string // the input, and its unread end
+	out        strings.Builder
+	err        error // the first one
+
+	anchors map[string]int // numbers the names, because the library allows few characters in them
+	parent  int            // the column of the last key or dash; -1 before the first one
+	inBlock bool           // lines that are indented more than parent belong to a block scalar
+}
+
+// lineBreaks are the characters that end a line in YAML 1.1, but not in YAML 1.2.
+const lineBreaks = "\u0085\u2028\u2029"
+
 var (
-	lineIndent    = lazyre.New(`^[ \t]*`)
-	restOfLine    = lazyre.New(`^.*\n?`)
-	lineMarkers   = lazyre.New(`^(?m:(---|[-?:])([ \t]+|$))*`)
-	documentEnd   = lazyre.New(`^\.\.\.(?m:[ \t]+|$)`)
-	keyColon      = lazyre.New(`^[ \t]*:(?m:[ \t]+|$)`)
-	valueEnd      = lazyre.New(`^[ \t]*\n`)
-	lineGap       = lazyre.New(`^[ \t]*\n[ \t\n]*`)
-	notPlainLine  = lazyre.New(`:(\s|$)|(^|\s)#`)
-	spaceComment  = lazyre.New(`^[ \t]*(#.*)?`)
-	tabbedBlock   = lazyre.New(`^.*\n(?: *\n)*( +)\t[ \t]*\S`)
-	quotedScalar  = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
-	jsonEscape    = lazyre.New(`(?i)\\ud[89ab]\w\w\\ud[c-f]\w\w|\\.`)
-	coreTag       = lazyre.New(`^!![a-z]+$`)
-	blockProperty = lazyre.New(`^([&*][ \t]*[^\s#]|[!&*])\S*`)
-	flowProperty  = lazyre.New(`^(!<[^\s>]*>|[!&*][^\s,\]}]*)`)
+	whiteSpace     = lazyre.New(`^[ \t]*`)
+	restOfLine     = lazyre.New(`^.*\n?`)
+	linePrefix     = lazyre.New(`^[ \t]*(?m:[-?:]([ \t]+|$))*`)
+	documentMarker = lazyre.New(`^(---|\.\.\.)(\s|$)`)
+	documentEnd    = lazyre.New(`^\.\.\.(?m:([ \t]+(#.*)?)?$)`)
+	markerFollows  = lazyre.New(`^([ \t]*(#.*)?\n)*(%|(---|\.\.\.)(\s|$))`)
+	keyColon       = lazyre.New(`^[ \t]*:(?m:[ \t]|$)`)
+	flowIndicator  = lazyre.New(`^[-?:]([\s,\[\]{}]|$)`)
+	reservedStart  = lazyre.New("^([,\\]}|>%@`]|[-?][ \t\n])")
+	nextLine       = lazyre.New(`^[ \t\n]*\n( *)[ \t]*[^\s#]`)
+	spaceComment   = lazyre.New(`^[ \t]*(#.*)?`)
+	blockHeader    = lazyre.New(`^[|>][-+\d]*`)
+	tabbedBlock    = lazyre.New(`^.*\n(?: *\n)*( +)\t`)
+	quotedScalar   = lazyre.New(`^(?s:"(\\.|[^"\\])*"|'(''|[^'])*')`)
+	coreTag        = lazyre.New(`^!![a-z]+$`)
+	blockProperty  = lazyre.New(`^\S*`)
+	flowProperty   = lazyre.New(`^(!<[^\s>]*>)?[^\s,\]}]*`)
 
-	// These match the end of a plain scalar.
-	blockEnd     = lazyre.New(`(?m)[ \t]*(:([ \t]|$)|[ \t]#|$)`)
-	flowKeyEnd   = lazyre.New(`(?m)[ \t]*(:([^/]|$)|[,}]|[ \t]#|$)`)
-	flowValueEnd = lazyre.New(`(?m)[ \t]*([,}]|[ \t]#|$)`)
-	flowItemEnd  = lazyre.New(`(?m)[ \t]*(:([ \t]|$)|[,\]]|[ \t]#|$)`)
+	// escapeOrUnprintable matches an escape, or a character that the library reads only as one.
+	escapeOrUnprintable = lazyre.New(
+		`(?i)\\ud[89ab]\w\w\\ud[c-f]\w\w|\\.|[\x7f-\x9f\x{2028}\x{2029}\x{fffe}\x{ffff}]`)
 
-	// These match the plain scalars that the library needs in quotes.
-	blockUnsafe = lazyre.New(`^[,}]|^\?$|[\p{Cc}\x{2028}\x{2029}]`)
-	flowUnsafe  = lazyre.New(`^[:%]|[?\[\]{}\p{Cc}\x{2028}\x{2029}]|: `)
+	// These match the end of a plain scalar. Outside brackets, the next line may continue it.
+	blockEnd = lazyre.New(`(?m)[ \t]*(:([ \t]|$)|[ \t]#|$)`)
+	flowEnd  = lazyre.New(`[ \t\n]*(:?[,\[\]{}]|:[ \t\n]|[ \t\n]#|$)`)
 )
 
 // take consumes and returns the match of a pattern that starts with "^".
 func (r *respeller) take(pattern func() *regexp.Regexp) string {
 	return r.takeBytes(len(pattern().FindString(r.rest)))
+}
+
+// takeUntil consumes and returns the text before the first match of end.
+func (r *respeller) takeUntil(end func() *regexp.Regexp) string {
+	return r.takeBytes(end().FindStringIndex(r.rest)[0])
 }
 
 func (r *respeller) takeBytes(n int) (text string) {
@@ -107,92 +117,121 @@ func (r *respeller) at(chars string) bool {
 	return r.rest != "" && strings.IndexByte(chars, r.rest[0]) >= 0
 }
 
-// line rewrites a line outside brackets, and further ones if it opens a bracket or a quote.
-func (r *respeller) line() {
-	r.take(documentEnd) // the library would require "---" after it
-	indent := r.take(lineIndent)
-	spaces := strings.ReplaceAll(indent, "\t", "")
-	blank := r.rest == "" || r.at("#\n")
-	continues := r.value == blockValue || r.value == plainValue && !blank
-	if continues && len(spaces) > r.parent {
-		r.out.WriteString(indent)
-		if r.value == plainValue {
-			r.out.WriteString(r.takePlain(blockEnd))
-		}
-		r.out.WriteString(r.take(restOfLine))
-		return
-	}
+func (r *respeller) offset() int { return len(r.text) - len(r.rest) }
 
-	if !blank {
-		if !strings.HasPrefix(indent, "\t") || r.parent < 0 { // the library explains other tabs
-			indent = spaces
+// fail records that the input is invalid at an offset.
+func (r *respeller) fail(offset int, err error) {
+	if r.err == nil {
+		r.err = &Error{Line: 1 + strings.Count(r.text[:offset], "\n"), Err: err}
+	}
+}
+
+// indentOf returns the number of spaces at the start of line. Tabs do not indent.
+func indentOf(line string) int { return len(line) - len(strings.TrimLeft(line, " ")) }
+
+// line rewrites a line outside brackets, and any further ones that continue its value.
+func (r *respeller) line() {
+	text := strings.TrimLeft(r.rest, " \t")
+	indent := indentOf(r.rest)
+	switch {
+	case r.take(documentEnd) != "":
+		r.startDocument()
+		if markerFollows().MatchString(r.rest) {
+			r.out.WriteString("#") // the library needs no end marker, and rejects a repeated one
+		} else {
+			r.out.WriteString("---")
 		}
-		r.out.WriteString(indent)
-		r.entry(len(indent))
-		r.out.WriteString(" ")
+	case documentMarker().MatchString(r.rest):
+		r.startDocument()
+		r.out.WriteString(r.takeBytes(len("---")) + " ")
+		r.entry()
+	case r.inBlock && (indent > r.parent || strings.HasPrefix(r.rest[indent:], "\t")):
+		r.copyLine()
+		return
+	case text == "" || text[0] == '\n':
+	case text[0] == '#':
+		r.inBlock = false
+	default:
+		r.inBlock = false
+		r.entry()
 	}
 	r.out.WriteString(r.comment())
-	r.out.WriteString(r.take(restOfLine))
+	r.copyLine()
+}
+
+// copyLine copies the rest of a line, which is empty, invalid, or the text of a block scalar.
+func (r *respeller) copyLine() {
+	start := r.offset()
+	line := r.take(restOfLine)
+	if strings.ContainsAny(line, lineBreaks) { // a block scalar has no escapes
+		r.fail(start, errLineBreak)
+	}
+	r.out.WriteString(line)
+}
+
+func (r *respeller) startDocument() {
+	r.parent, r.inBlock = -1, false
+	clear(r.anchors)
 }
 
 // comment consumes white space and any comment after it. It returns an empty comment in place of
 // one, because a comment ends a plain value, whereas a blank line would add a line break to it.
 func (r *respeller) comment() string {
-	if strings.Contains(r.take(spaceComment), "#") {
-		return "#"
+	r.take(whiteSpace)
+	if !r.at("#") {
+		return ""
 	}
-	return ""
+	if at := r.offset(); at > 0 && !strings.Contains(" \t\n", r.text[at-1:at]) {
+		r.fail(at, errComment)
+	}
+	r.take(spaceComment)
+	return "#"
 }
 
-// entry rewrites the dashes, key and value of a line, which start at column.
-func (r *respeller) entry(column int) {
-	markers := r.take(lineMarkers)
-	r.out.WriteString(strings.ReplaceAll(markers, "\t", " "))
-	if markers != "" {
-		r.parent = column + len(strings.TrimRight(markers, " \t")) - 1
-	}
-	if strings.HasPrefix(markers, "---") {
-		r.parent = -1
+// entry rewrites the indentation, dashes, key and value of a line.
+func (r *respeller) entry() {
+	prefix := r.take(linePrefix)
+	dashes := strings.TrimRight(prefix, " \t")
+	if dashes != "" {
+		r.parent = len(dashes) - 1
 	}
 
-	text, form := r.blockNode()
-	if r.take(keyColon) != "" {
-		r.out.WriteString(text + ": ")
-		r.parent = column + len(markers)
-		text, form = r.blockNode()
-	} else if markers == "" && r.value == missingValue && column == r.parent {
-		text = " " + text
+	start := r.offset()
+	text := r.blockNode()
+	switch {
+	case r.take(keyColon) != "":
+		r.parent = len(prefix)
+		text += ": " + r.blockNode()
+	case dashes == "" && indentOf(prefix) <= r.parent:
+		r.fail(start, errIndent)
+	default: // tabs may precede a value, but the library rejects them as it does before a key
+		prefix = dashes + strings.Repeat(" ", len(prefix)-len(dashes))
 	}
-	r.out.WriteString(text)
-	r.value = form
+	r.out.WriteString(prefix + text + " ")
 }
 
 // blockNode consumes a key or a value outside brackets, and returns its new spelling.
-func (r *respeller) blockNode() (string, valueForm) {
+func (r *respeller) blockNode() string {
+	r.take(whiteSpace)
 	text := r.properties(blockProperty)
 	switch {
 	case r.rest == "" || r.at("#\n"):
-		return text, missingValue
+		return text
 	case r.at("[{"):
-		return text + r.flow(), completeValue
+		return text + r.flow()
 	case r.at(`"'`):
-		return text + r.quoted(), completeValue
+		return text + r.quoted()
 	case r.at("|>"):
-		return text + r.blockHeader(), blockValue
-	case r.at("%") && r.parent >= 0: // otherwise a directive
-		return text + r.plain(blockEnd, flowUnsafe), plainValue
+		return text + r.blockHeader()
 	}
-	first := r.takePlain(blockEnd)
-	if folded, ok := r.foldOptions(first); ok {
-		return text + folded, completeValue
-	}
-	return text + quoteIf(blockUnsafe, first), plainValue
+	return text + r.blockPlain()
 }
 
 // blockHeader consumes the header of a block scalar. If the block's text starts with a tab, it adds
 // an indentation indicator, because the library cannot detect the indentation of such a block.
 func (r *respeller) blockHeader() string {
-	header := r.plain(blockEnd, blockUnsafe)
+	r.inBlock = true
+	header := r.take(blockHeader)
 	if m := tabbedBlock().FindStringSubmatch(r.rest); m != nil && strings.Trim(header, "|>+-") == "" {
 		if width := len(m[1]) - r.parent; width >= 1 && width <= 9 {
 			header += strconv.Itoa(width)
@@ -201,117 +240,75 @@ func (r *respeller) blockHeader() string {
 	return header
 }
 
-// foldOptions consumes the lines that continue a plain value, if one of them starts with "-", as
-// the options of a command do. It returns the value in quotes. That line and the following ones are
-// read as a folded block, in which ": " and " #" are text:
-//
-//	check-command: curl
-//	  -H 'Host: web' localhost
-func (r *respeller) foldOptions(first string) (quoted string, ok bool) {
-	end := valueEnd().FindString(r.rest)
-	if end == "" || r.parent < 0 {
-		return "", false
-	}
-
-	head := []string{first} // the lines before the block
-	var margin string       // the indentation of the block
-	var start, size int     // the offsets of the block and of its end in r.rest
-	offset := len(end)
-	for line := range strings.Lines(r.rest[offset:]) {
-		text := strings.TrimLeft(line, " ")
-		indent, blank := len(line)-len(text), strings.TrimSpace(text) == ""
-		if !blank && indent <= r.parent {
-			break
+// blockPlain consumes a plain scalar outside brackets, with the indented lines that continue it.
+func (r *respeller) blockPlain() string {
+	start := r.offset()
+	for r.takeUntil(blockEnd); ; r.takeUntil(blockEnd) {
+		next := nextLine().FindStringSubmatchIndex(r.rest)
+		if next == nil || next[3]-next[2] <= max(r.parent, 0) {
+			return quoteIfAny(r.text[start:r.offset()], lineBreaks)
 		}
-		switch {
-		case start > 0:
-		case strings.HasPrefix(text, "-"):
-			start, margin = offset, line[:indent]
-		case notPlainLine().MatchString(text):
-			return "", false
-		default:
-			head = append(head, strings.ReplaceAll(strings.Trim(text, " \t\n"), "\t", ""))
-		}
-		if !blank {
-			size = offset + len(strings.TrimRight(line, " \n"))
-		}
-		offset += len(line)
+		r.takeBytes(next[3])
 	}
-	if start == 0 {
-		return "", false
-	}
-
-	block := "value: >-\n" + margin + strings.Join(head, "\n"+margin) + "\n" + r.rest[start:size]
-	var folded struct{ Value string }
-	if foldedLineBreak().MatchString(block) || yaml.Unmarshal([]byte(block), &folded) != nil {
-		return "", false
-	}
-	lineEnds := strings.Count(r.takeBytes(size), "\n")
-	return strconv.Quote(folded.Value) + strings.Repeat("\n", lineEnds), true
 }
 
 // flow consumes a list or a mapping in brackets, and returns its new spelling.
 func (r *respeller) flow() string {
 	var out strings.Builder
-	var closer string    // the bracket that ends the innermost collection
-	var closers []string // the previous values of closer
-	var atKey bool
-	for r.rest != "" {
+	var depth int
+	var afterJSON bool // the last token was a closing quote or bracket, after which ":" needs no space
+	for start := r.offset(); r.rest != ""; {
+		isJSON := r.at(`"']}`)
 		switch {
+		case r.at(" \t\n#"):
+			out.WriteString(r.flowSpace())
+			continue
 		case r.at("[{"):
-			closers, atKey = append(closers, closer), r.at("{")
-			closer = "]"
-			if atKey {
-				closer = "}"
-			}
+			depth++
 			out.WriteString(r.takeBytes(1))
-		case r.at(closer):
+		case r.at("]}") && depth == 1:
 			out.WriteString(r.takeBytes(1))
-			closer, closers = closers[len(closers)-1], closers[:len(closers)-1]
-			atKey = false
-			if len(closers) == 0 {
-				return out.String()
-			}
-		case r.at(",\n"):
-			atKey = closer == "}" && (atKey || r.at(","))
+			r.checkIndent(start, true)
+			return out.String()
+		case r.at("]}"):
+			depth--
 			out.WriteString(r.takeBytes(1))
-		case r.at(" \t#"):
-			out.WriteString(" " + r.comment())
-		case r.at(":") && (atKey || keyColon().MatchString(r.rest)):
+		case r.at(",") || r.at(":") && afterJSON || flowIndicator().MatchString(r.rest):
 			out.WriteString(r.takeBytes(1) + " ")
-			atKey = false
 		case r.at("!&*"):
 			out.WriteString(r.properties(flowProperty))
 		case r.at(`"'`):
 			out.WriteString(r.quoted())
-		case atKey:
-			out.WriteString(r.plain(flowKeyEnd, flowUnsafe))
-		case closer == "}":
-			out.WriteString(r.flowPlain(flowValueEnd))
 		default:
-			out.WriteString(r.flowPlain(flowItemEnd))
+			out.WriteString(quoteIfAny(r.takeUntil(flowEnd), "?:"+lineBreaks))
 		}
+		afterJSON = isJSON
 	}
 	return out.String()
 }
 
-// flowPlain consumes a plain value in brackets, and folds the lines that continue it. A line that
-// starts with "&&", for example, must not be respelled as a token of its own. A key or a collection
-// does not continue the value, so that a missing comma remains an error.
-func (r *respeller) flowPlain(end func() *regexp.Regexp) string {
-	parts := []string{r.takePlain(end)}
-	var lineEnds int
-	for {
-		gap := lineGap().FindString(r.rest)
-		next := r.rest[len(gap):]
-		next = next[:end().FindStringIndex(next)[0]]
-		isEntry := notPlainLine().MatchString(next) || strings.IndexAny(next, "[{") == 0
-		if gap == "" || next == "" || isEntry {
-			return quoteIf(flowUnsafe, strings.Join(parts, "")) + strings.Repeat("\n", lineEnds)
+// flowSpace consumes a line end, or white space and any comment.
+func (r *respeller) flowSpace() string {
+	if r.at("\n") {
+		return r.takeBytes(1)
+	}
+	return " " + r.comment()
+}
+
+// checkIndent checks that the lines of the value from the offset start on are indented, which the
+// library does not require in brackets or quotes. A missing quote could otherwise turn the next
+// entry into a part of this one.
+func (r *respeller) checkIndent(start int, inBrackets bool) {
+	at := start
+	for line := range strings.Lines(r.text[start:r.offset()]) {
+		text := strings.TrimLeft(line, " \t")
+		closes := len(text) == 1 && indentOf(line) == r.parent
+		exempt := at == start || text == "\n" || inBrackets && (text[0] == '#' || closes)
+		isMarker := documentMarker().MatchString(line)
+		if !exempt && (indentOf(line) <= r.parent || isMarker) {
+			r.fail(at, errIndent)
 		}
-		n := strings.Count(r.takeBytes(len(gap)), "\n")
-		parts = append(parts, cmp.Or(strings.Repeat("\n", n-1), " "), r.takePlain(end))
-		lineEnds += n
+		at += len(line)
 	}
 }
 
@@ -320,8 +317,8 @@ func (r *respeller) properties(pattern func() *regexp.Regexp) string {
 	var out strings.Builder
 	for r.at("!&*") {
 		token := r.take(pattern)
-		kind, name := token[:1], strings.TrimSpace(token[1:])
-		if kind == "&" && name != "" {
+		kind, name := token[:1], token[1:]
+		if kind == "&" && name != "" && !strings.ContainsAny(name, ",[]{}") {
 			r.anchors[name] = cmp.Or(r.anchors[name], len(r.anchors)+1)
 		}
 		switch {
@@ -331,42 +328,47 @@ func (r *respeller) properties(pattern func() *regexp.Regexp) string {
 			token = escapedTag + url.QueryEscape(token)
 		}
 		out.WriteString(token + " ")
-		r.take(lineIndent)
+		r.take(whiteSpace)
 	}
 	return out.String()
 }
 
-// plain consumes a scalar without quotes, and quotes it if it matches unsafe.
-func (r *respeller) plain(end, unsafe func() *regexp.Regexp) string {
-	return quoteIf(unsafe, r.takePlain(end))
-}
-
-// takePlain consumes the text before the first match of end, and returns it without tabs. YAML would
-// keep them, which would change the passwords and paths that are in use.
-func (r *respeller) takePlain(end func() *regexp.Regexp) string {
-	return strings.ReplaceAll(r.takeBytes(end().FindStringIndex(r.rest)[0]), "\t", "")
-}
-
-func quoteIf(unsafe func() *regexp.Regexp, text string) string {
-	if unsafe().MatchString(text) {
-		return strconv.Quote(text) // YAML has all of Go's escapes
+// quoteIfAny returns a plain scalar in quotes if it contains one of chars. It leaves text that
+// starts with a reserved character for the library to reject.
+func quoteIfAny(text, chars string) string {
+	if strings.ContainsAny(text, chars) && !reservedStart().MatchString(text) {
+		return doubleQuote(text)
 	}
 	return text
 }
 
-// quoted consumes a scalar in quotes, and replaces the escapes of JSON that the library lacks.
+// doubleQuote returns text in double quotes. It keeps line ends, which all styles but block scalars
+// fold alike.
+func doubleQuote(text string) string {
+	escapes := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\u0085", `\N`, "\u2028", `\L`, "\u2029", `\P`)
+	return `"` + escapes.Replace(text) + `"`
+}
+
+// quoted consumes a scalar in quotes, and returns it in double quotes.
 func (r *respeller) quoted() string {
+	start := r.offset()
 	text := r.take(quotedScalar)
-	switch {
-	case text == "": // the quote is not closed
+	if text == "" { // the quote is not closed
 		return r.takeBytes(len(r.rest))
-	case text[0] == '\'':
-		return text
 	}
-	return jsonEscape().ReplaceAllStringFunc(text, func(escape string) string {
-		if isPair := len(escape) > len(`\uffff`); isPair || escape == `\/` {
-			_ = json.Unmarshal([]byte(`"`+escape+`"`), &escape) // the library rejects an invalid one
+	r.checkIndent(start, false)
+	if text[0] == '\'' {
+		text = doubleQuote(strings.ReplaceAll(text[1:len(text)-1], "''", "'"))
+	}
+	return escapeOrUnprintable().ReplaceAllStringFunc(text, func(match string) string {
+		switch isPair := len(match) > len(`\uffff`); {
+		case match[0] != '\\':
+			return fmt.Sprintf(`\u%04x`, []rune(match)[0])
+		case match == `\'`, strings.ContainsAny(match, lineBreaks):
+			r.fail(start+strings.Index(r.text[start:], match), errEscape)
+		case match == `\/`, isPair:
+			_ = json.Unmarshal([]byte(`"`+match+`"`), &match) // the library rejects an invalid one
 		}
-		return escape
+		return match
 	})
 }

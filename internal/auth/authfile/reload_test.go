@@ -127,6 +127,8 @@ func TestFaultyEntryFailsStartAndIsIgnoredByReload(t *testing.T) {
 		"bob: hunter2\nann: x\nbob: y\n":   {users{"ann": "x"}, "line 3 have the same name"},
 		"bob: hunter2\nann: x\nbob:\n":     {users{"ann": "x"}, "line 3 have the same name"},
 		"ann: x\n---\nbob hunter2\n":       {users{"ann": "x"}, "line 3: want lines like"},
+		"ann: x\n---\n---\nbob: hunter2\n": {users{"ann": "x"}, "line 4: the text follows an empty YAML document"},
+		"---\n---\nbob hunter2\n":          {nil, "line 3: the text follows an empty YAML document"},
 		"bob: *hunter2\n":                  {nil, "line 1: the YAML alias"},
 		"ann: x\nbob: hunter2-Z\xfcrich\n": {users{"ann": "x"}, "line 2: the entry is not valid UTF-8"},
 	} {

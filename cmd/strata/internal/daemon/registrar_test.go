@@ -338,19 +338,19 @@ func TestFileWithoutSettingsChangesNothing(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		h := f.startHost(web("a:1", ""))
 		for name, text := range map[string]string{
-			"line end":            "\n",
-			"white space":         " \t\r\n\r\n",
-			"comment":             "# Generated. Do not edit.\n",
-			"document start":      "---\n",
-			"document end":        "...\n",
-			"empty documents":     "%YAML 1.2\n---\n# a\n...\n---\n",
-			"null":                "null\n",
-			"tilde":               "--- ~\r\n",
-			"empty mapping":       "{}",
-			"byte order mark":     "\ufeff",
-			"UTF-16":              "\xff\xfe\r\x00\n\x00",
-			"big-endian UTF-16":   "\xfe\xff\x00#\x00a\x00\n",
-			"ignored second part": "---\n# header\n---\nservices: [" + web("a:1", "") + "]\n",
+			"line end":          "\n",
+			"white space":       " \t\r\n\r\n",
+			"comment":           "# Generated. Do not edit.\n",
+			"document start":    "---\n",
+			"document end":      "...\n",
+			"empty documents":   "%YAML 1.2\n---\n# a\n...\n---\n",
+			"null":              "null\n",
+			"tilde":             "--- ~\r\n",
+			"empty mapping":     "{}",
+			"byte order mark":   "\ufeff",
+			"UTF-16":            "\xff\xfe\r\x00\n\x00",
+			"big-endian UTF-16": "\xfe\xff\x00#\x00a\x00\n",
+			"second document":   "---\n# header\n---\nservices: [" + web("a:1", "") + "]\n",
 		} {
 			h.write(text)
 			time.Sleep(5 * time.Second)

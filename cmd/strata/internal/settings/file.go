@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -55,19 +54,15 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	entries, err := document.ParseEntries(src)
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("%s is not YAML: %w", path, err)
-	case slices.ContainsFunc(entries, func(e document.Entry) bool { return e.Document > 0 }):
-		return fmt.Errorf("%s has several YAML documents: keep one", path)
-	case len(entries) > 0:
-	case bytes.Count(src, []byte("---")) > 1 && !textfile.IsBlank(src):
-		// The parser stops at an empty document.
-		s.Empty = errors.New(`the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
-	default:
-		s.Empty = errors.New("the configuration file contains no settings")
 	}
-	if s.Empty != nil {
+	if i := slices.IndexFunc(entries, func(e document.Entry) bool { return e.Document > 0 }); i >= 0 {
+		return fmt.Errorf(`%s:%d: the file has several YAML documents: keep one, or remove the lines "---" and "..." above this line`,
+			path, entries[i].Value.Line)
+	}
+	if len(entries) == 0 {
+		s.Empty = errors.New("the configuration file contains no settings")
 		s.Notes = append(s.Notes, s.Empty.Error())
 	}
 
@@ -215,6 +210,10 @@ func checkBackslashes(goos string, values []string) error {
 }
 
 func unknownKey(key string, flags *pflag.FlagSet) error {
+	if name, _, joined := strings.Cut(key, ":"); joined { // the rest is a value, which may be secret
+		return fmt.Errorf("the key %q needs a space after its colon", name)
+	}
+
 	var known []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		if isKey(f) {

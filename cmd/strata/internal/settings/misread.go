@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -16,7 +17,8 @@ import (
 // Releases up to 0.6.0 read only the first token of a YAML value with a tag, an anchor or an alias:
 // "!!str /data" as "!!str", and "&dir /data" as "&". Members and agents have stored data under such
 // misread directories and names. These stay in use, with a warning, because the process would
-// otherwise start empty. Any other value that cannot be applied is an error.
+// otherwise start empty. So does a directory whose tabs a release up to 0.12.0 has dropped. Any
+// other value that cannot be applied is an error.
 
 // misreadKeys are the keys whose faults only checkUnapplied reports, after stored data was sought.
 var misreadKeys = []string{"data-dir", "dir", "name"}
@@ -43,6 +45,14 @@ func (s *Common) keepMisreadDir(
 		*dir = old
 		s.Notes = append(s.Notes, fmt.Sprintf(
 			"%s: using the directory %q in the working directory, because an earlier release misread the YAML value and stored data there: stop the process, move that directory to the intended path, and write the path as a plain value",
+			name, old))
+		return
+	}
+	old := strings.ReplaceAll(*dir, "\t", "")
+	if old != *dir && !flags.Changed(name) && hasData(old) && !hasData(*dir) {
+		*dir = old
+		s.Notes = append(s.Notes, fmt.Sprintf(
+			"%s: using the directory %q, because an earlier release dropped the tab in the YAML value and stored data there: remove the tab",
 			name, old))
 	}
 }

@@ -50,6 +50,26 @@ func TestMisreadDataDirIsKeptOnlyIfItHasData(t *testing.T) {
 	}
 }
 
+func TestDataDirWithoutItsTabIsKeptOnlyIfItHasTheData(t *testing.T) {
+	platform.SkipOnWindows(t, "a directory's name cannot contain a tab")
+	const file = "data-dir: da\tta"
+	t.Chdir(t.TempDir())
+	expect := func(dir, note string, args ...string) {
+		t.Helper()
+		s, _, err := parse(t, file, args...)
+		if err != nil || s.DataDir != dir {
+			t.Fatalf("data directory = %q, %v; want %q", s.DataDir, err, dir)
+		}
+		expectNote(t, file, s.Notes, note)
+	}
+	expect("da\tta", "")
+	storeMember(t, mkdir(t, "data"))
+	expect("data", "remove the tab")
+	expect("da\tta", "", "--data-dir", "da\tta")
+	storeMember(t, mkdir(t, "da\tta"))
+	expect("da\tta", "")
+}
+
 func TestUnsupportedTagStopsMemberAndAgent(t *testing.T) {
 	for _, hosts := range []string{"!ENV HOSTS", "!hosts", "*hosts"} {
 		t.Chdir(t.TempDir())
@@ -152,7 +172,6 @@ func TestValueWithoutEffectCausesWarning(t *testing.T) {
 		zoo + "enforce.auth.schemes=digest":                     "set enforce.auth.enabled=true",
 		zoo + "audit.enable=true\naudit.enable=false":           "several values",
 		zoo + "audit.enable=true\nzookeeper.audit.enable=false": "several values",
-		"---\n# header\n---\naudit-writes: true\n":              "the rest is ignored",
 		"---\n# audit-writes: true\n":                           "contains no settings",
 
 		zoo + "audit.enable = TRUE \n# audit.enable=false":       "",
@@ -169,11 +188,15 @@ func TestValueWithoutEffectCausesWarning(t *testing.T) {
 
 func TestFileWithAmbiguousEntriesIsRefused(t *testing.T) {
 	for file, want := range map[string]string{
-		"name: a\ntick: 1s\nname: b\n": `:3: the key "name" is already set in line 1`,
-		"name: a\n---\ntick: 1s\n":     "several YAML documents",
-		"name: *secret\n":              ":1: name: the YAML alias",
-		"<<: {name: secret}\n":         ":1: <<: the YAML merge key",
-		"# c\nname: 'secret' x\n":      "is not YAML: line 2",
+		"name: a\ntick: 1s\nname: b\n":         `:3: the key "name" is already set in line 1`,
+		"name: a\n---\ntick: 1s\n":             ":3: the file has several YAML documents",
+		"name: a\n...\ntick: 1s\n":             ":3: the file has several YAML documents",
+		"---\n# header\n---\nname: secret\n":   ":4: the file has several YAML documents",
+		"name: a\n---\n---\ntick: 1s\n":        ":4: the file has several YAML documents",
+		"services: [{check-command:secret}]\n": `line 1: the key "check-command" needs a space`,
+		"name: *secret\n":                      ":1: name: the YAML alias",
+		"<<: {name: secret}\n":                 ":1: <<: the YAML merge key",
+		"# c\nname: 'secret' x\n":              "is not YAML: line 2",
 	} {
 		_, _, err := parse(t, file)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
