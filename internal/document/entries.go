@@ -51,8 +51,8 @@ type Entry struct {
 //   - Only a syntax error fails the file. Other faults belong to an entry, and keys may repeat.
 //   - No error quotes the file. A syntax error is an *Error with a line.
 //   - Invalid UTF-8 is read as U+FFFD.
-//   - The file may have any number of documents. Each one after an empty document is a single faulty
-//     entry, because releases up to 0.12.0 ignored it, and it may grant access.
+//   - The file may have any number of documents. Each one after an empty document is a single
+//     faulty entry, because releases up to 0.12.0 ignored it, and it may grant access.
 func ParseEntries(data []byte) (entries []Entry, err error) {
 	defer finish(new(YAML), &err)
 	if data, err = textfile.Normalize(data); err != nil {

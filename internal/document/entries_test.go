@@ -90,6 +90,8 @@ var handwrittenFiles = []struct{ name, text, want string }{
 	{"several documents", "---\na: 1\n---\nb: 2\n...\nc: 3\n", "a=<1> b=<2> c=<3>"},
 	{"null document", "a: 1\n---\n~\n---\nb: 2\n", "a=<1> b=<2>"},
 	{"Unicode line breaks", "k: 'a \u2028b'\nl: \"a\u0085\"\nm: a\n  b\u2029z # \u2028y: 1", "k=<a \u2028b> l=<a\u0085> m=<a b\u2029z>"},
+	{"entries after a script and nested brackets", "a: |\n x\nb:\n c: [[?d]]\ne: f,?g", "a=<x> b=[c=[[<?d>]]] e=<f,?g>"},
+	{"indented document", "a: 1\n...\n b: 2", "a=<1> b=<2>"},
 	{"end markers", "...\na: 1\n... # c\n...\n\n---\nb: |\n 2\n...\n%YAML 1.1\n---\nc: 3\n---\n", "a=<1> b=<2> c=<3>"},
 }
 
@@ -189,8 +191,8 @@ func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {
 }
 
 func TestYAMLIsConvertedToJSONInOrder(t *testing.T) {
-	const text = "z: {type: string, pattern: ^a?$, b:c: null, d: }\na: [True, 0x10, 010, 089, .5, 1.10, ~, yes]"
-	const want = `{"z":{"type":"string","pattern":"^a?$","b:c":null,"d":null},"a":[true,16,8,"089",0.5,1.10,null,"yes"]}`
+	const text = "z: {type: string, pattern: ^a?$, b:c: null, d: }\nl:\n-\na: [True, 0x10, 010, 089, .5, 1.10, ~, yes]"
+	const want = `{"z":{"type":"string","pattern":"^a?$","b:c":null,"d":null},"l":[null],"a":[true,16,8,"089",0.5,1.10,null,"yes"]}`
 	if got, err := YAMLToJSON([]byte(text)); err != nil || string(got) != want {
 		t.Errorf("YAMLToJSON = %s, %v; want %s", got, err, want)
 	}

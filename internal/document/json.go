@@ -213,8 +213,8 @@ func YAMLToJSON(data []byte) ([]byte, error) {
 	return compact, err
 }
 
-// checkJoinedKeys rejects a mapping such as {type:string}. YAML reads it as one key without a value,
-// which a JSON Schema would silently ignore.
+// checkJoinedKeys rejects a mapping such as {type:string}. YAML reads it as one key without a
+// value, which a JSON Schema would silently ignore.
 func checkJoinedKeys(n *Node) error {
 	for i, item := range n.Items {
 		hasNoValue := item.Kind == Null && item.Text == ""
