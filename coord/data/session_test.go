@@ -133,13 +133,14 @@ func TestSessionWritesWhileCloseWaitsForLockHolder(t *testing.T) {
 
 // An agent either keeps its member, or fails over to one that cannot attach the session.
 func TestSessionWritesToEventualRouteWithoutQuorum(t *testing.T) {
-	for name, survivor := range map[string]int{"first": 0, "second": 1} {
+	for name, survivor := range map[string]int{"first": 0, "second": 1, "third": 2} {
 		t.Run(name+" member survives", func(t *testing.T) {
 			onEachWorker(t, func(t *testing.T, w *worker) {
 				survivor := survivor
 				if w.index == 0 {
 					survivor = 0
 				}
+				time.Sleep(time.Second) // every member applies the worker's znode
 				w.cluster.Crash((survivor + 1) % 3)
 				w.cluster.Crash((survivor + 2) % 3)
 				time.Sleep(3 * time.Second)
@@ -152,4 +153,17 @@ func TestSessionWritesToEventualRouteWithoutQuorum(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The write succeeds for as long as the member still has the session.
+func TestSessionWithLapsedLeaseIsNotReportedAsMoved(t *testing.T) {
+	onEachWorker(t, func(t *testing.T, w *worker) {
+		w.cluster.Crash(1)
+		w.cluster.Crash(2)
+		time.Sleep(3 * workerTimeout)
+		_, err := data.Put(t.Context(), w.session, "/services/worker", nil)
+		if err != nil && !errors.Is(err, strata.ErrSessionExpired) {
+			t.Errorf("Put = %v, want success or ErrSessionExpired", err)
+		}
+	})
 }
