@@ -113,7 +113,9 @@ var walls = []struct{ packages, except, importers []string }{
 }
 
 // programs are the directories that contain executables and their tests instead of library code.
-var programs = []string{"cmd", "examples", "e2e", "bench", "internal/testkit/replay"}
+var programs = []string{
+	"cmd", "examples", "e2e", "bench", "internal/testkit/replay", "internal/testkit/longtest/slowtests",
+}
 
 // libraries are the packages that an application links without a server.
 var libraries = []string{
