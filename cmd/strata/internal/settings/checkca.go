@@ -2,6 +2,7 @@ package settings
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -26,6 +27,7 @@ func (c *CheckCA) Load(log *slog.Logger) (err error) {
 		return nil
 	}
 	var guard certs.RevocationGuard
+	var intact *x509.CertPool // from the last version of the file that had no fault
 	c.file, err = reload.New([]string{c.name}, func() (*tls.Config, error) {
 		pem, err := os.ReadFile(c.name)
 		if err != nil {
@@ -35,9 +37,13 @@ func (c *CheckCA) Load(log *slog.Logger) (err error) {
 		if err != nil {
 			return nil, err
 		}
-		err = guard.Apply(&revoked)
+		// A half-written file can lack the CA of healthy instances. Unlike the CAs of peers and
+		// clients, these grant no access, so the previous ones can stay.
+		if err = guard.Apply(&revoked); err == nil {
+			intact = roots
+		}
 		return &tls.Config{
-			MinVersion: tls.VersionTLS12, RootCAs: roots, VerifyConnection: revoked.Verify,
+			MinVersion: tls.VersionTLS12, RootCAs: intact, VerifyConnection: revoked.Verify,
 		}, err
 	}, log)
 	if err != nil {
