@@ -18,6 +18,8 @@ const (
 	checkTimeout = time.Second
 	// reloadTimeout is the same for Reload, whose caller wants the result.
 	reloadTimeout = 10 * time.Second
+	// emptyDelay is how long a file that has become empty must stay so before it is loaded.
+	emptyDelay = 3 * time.Second
 
 	// minRetryDelay and maxRetryDelay bound the time until invalid files are loaded again.
 	minRetryDelay, maxRetryDelay = 2 * time.Second, time.Minute
@@ -34,6 +36,9 @@ const (
 // a certificate becomes valid, or chown makes a file readable. Each cause is logged once per
 // version of the files.
 //
+// "COMMAND > FILE" empties the file until the command has written it, and an empty file can be
+// valid: it removes all users. Only Reload therefore loads such a file before emptyDelay is over.
+//
 // Handshakes call Get, and files can be on a network or FUSE file system that hangs. A check
 // therefore runs in its own goroutine, which its callers join unless it hangs. They use the
 // previous value in that case, and no other check starts until it has returned.
@@ -49,6 +54,10 @@ type Value[T any] struct {
 	// that have been reported for these stamps. The running check owns both too.
 	retryAt time.Time
 	causes  []string
+	// emptied is the stamp of a file that is waiting for emptyDelay, and emptiedAt is when it
+	// became empty. The running check owns both too.
+	emptied   stamp
+	emptiedAt time.Time
 
 	mu sync.Mutex
 	// mu guards the fields below.
@@ -79,6 +88,10 @@ type stamp struct {
 
 // isPipe reports whether the file can be read only once.
 func (s stamp) isPipe() bool { return s.info != nil && s.info.Mode()&os.ModeNamedPipe != 0 }
+
+func (s stamp) isEmpty() bool {
+	return s.info != nil && s.info.Mode().IsRegular() && s.info.Size() == 0
+}
 
 func (s stamp) equal(o stamp) bool {
 	if s.isPipe() && o.isPipe() {
@@ -181,7 +194,7 @@ func (v *Value[T]) check(forced bool) {
 	now, stamps := time.Now(), v.statFiles()
 	changed := !slices.EqualFunc(stamps, v.stamps, stamp.equal)
 	retry := !v.retryAt.IsZero() && !now.Before(v.retryAt)
-	if !forced && !changed && !retry {
+	if !forced && (!changed && !retry || v.isJustEmptied(stamps, now)) {
 		return
 	}
 
@@ -217,6 +230,27 @@ func (v *Value[T]) check(forced bool) {
 	if usable {
 		v.value = value
 	}
+}
+
+// isJustEmptied reports whether a file has become empty since the last attempt to load it, less
+// than emptyDelay ago.
+func (v *Value[T]) isJustEmptied(stamps []stamp, now time.Time) bool {
+	for i, s := range stamps {
+		if !s.isEmpty() || v.stamps[i].isEmpty() {
+			continue
+		}
+		if !s.equal(v.emptied) {
+			// Checks happen on demand, so the first can come long after the change. The
+			// modification time does not suffice either, because a file server's clock can be
+			// ahead.
+			v.emptied, v.emptiedAt = s, now
+			if modified := s.info.ModTime(); modified.Before(now) {
+				v.emptiedAt = modified
+			}
+		}
+		return now.Sub(v.emptiedAt) < emptyDelay
+	}
+	return false
 }
 
 // retryDelay returns how long to wait before files are loaded again after the given error.

@@ -218,3 +218,64 @@ func TestHungFileSystemDelaysCallersOnlyOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestEmptiedFileIsLoadedOnceItHasStayedEmpty(t *testing.T) {
+	const delay = 3 * time.Second
+	type step struct {
+		text string        // the new content, or "-" to keep the file
+		wait time.Duration // before the call of Get
+		want string
+	}
+	for name, tc := range map[string]struct {
+		skew  time.Duration // of the file system's clock
+		steps []step
+	}{
+		"rewritten": {0, []step{{"", delay - time.Second, "old"}, {"new", time.Second, "new"}}},
+		"stays empty": {0, []step{
+			{"", time.Second, "old"}, {"-", time.Second, "old"}, {"-", time.Second, ""},
+		}},
+		"emptied again":       {0, []step{{"", time.Second, "old"}, {"", delay - time.Second, "old"}}},
+		"first check is late": {0, []step{{"", time.Minute, ""}}},
+		"clock is ahead":      {time.Hour, []step{{"", time.Second, "old"}, {"-", delay, ""}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				file, v := followText(t, "old")
+				for i, s := range tc.steps {
+					if s.text != "-" {
+						write(t, file, s.text)
+						if err := os.Chtimes(file, time.Time{}, time.Now().Add(tc.skew)); err != nil {
+							t.Fatal(err)
+						}
+					}
+					time.Sleep(s.wait)
+					if got, err := v.Get(), v.ReloadErr(); got != s.want || err != nil {
+						t.Errorf("step %d: value = %q with the error %v, want %q and nil", i, got, err, s.want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestReloadLoadsEmptiedFileImmediately(t *testing.T) {
+	file, v := followText(t, "old")
+	write(t, file, "")
+	if err := v.Reload(); err != nil || v.Get() != "" {
+		t.Errorf("Reload = %v with the value %q, want nil and an empty value", err, v.Get())
+	}
+}
+
+func followText(t *testing.T, text string) (file string, v *reload.Value[string]) {
+	t.Helper()
+	file = filepath.Join(t.TempDir(), "f")
+	write(t, file, text)
+	v, err := reload.New([]string{file}, func() (string, error) {
+		b, err := os.ReadFile(file)
+		return string(b), err
+	}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file, v
+}
