@@ -27,7 +27,7 @@ func TestPasswordFileIsParsedWithoutLeakingPasswords(t *testing.T) {
 	for text, want := range map[string]string{
 		"- bob: hunter2\n": "USER: PASSWORD",
 		"bob hunter2\n":    "USER: PASSWORD", "bob:\n": "no password",
-		"bob: hunter2\nbob: hunter2\n": "same name", "bob: [hunter2]\n": "one password",
+		"bob: hunter2\nbob: hunter22\n": "same name", "bob: [hunter2]\n": "one password",
 		"bob/x: hunter2\n": "slash", "bob@R: hunter2\n": "at sign", "bob: \"hunter2": "line 1",
 		"bob:hunter2@x: y\n": "line 1", "bob:hunter2: [x]\n": "line 1",
 		"bob:hunter2: x\nbob:hunter2: y\n": "same name",

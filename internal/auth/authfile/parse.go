@@ -17,8 +17,14 @@ type entry[C comparable] struct {
 	mistake     error
 }
 
-// parse returns the credentials of the valid entries, and the mistakes of the others. It fails if
-// the file cannot be split into entries.
+// repeats reports whether e and earlier, which has the same name or is nil, are valid and equal.
+func (e *entry[C]) repeats(earlier *entry[C]) bool {
+	return earlier != nil && e.mistake == nil && earlier.mistake == nil &&
+		slices.Equal(e.credentials, earlier.credentials)
+}
+
+// parse returns the credentials of the valid entries, and the mistakes of the others. It skips a
+// duplicate of a valid entry, and fails if the file cannot be split into entries.
 func (f Format[C]) parse(src []byte) (valid []C, mistakes confparse.Errors, err error) {
 	parsed, err := document.ParseEntries(src)
 	if syntax, ok := errors.AsType[*document.Error](err); ok {
@@ -28,6 +34,7 @@ func (f Format[C]) parse(src []byte) (valid []C, mistakes confparse.Errors, err 
 	}
 
 	var entries []*entry[C]
+	latest := make(map[string]*entry[C]) // by name
 	for _, p := range parsed {
 		if errors.Is(p.Err, document.ErrNotMapping) {
 			mistakes.Add(fmt.Errorf("line %d: want lines like %s", p.Value.Line, f.Example))
@@ -37,7 +44,9 @@ func (f Format[C]) parse(src []byte) (valid []C, mistakes confparse.Errors, err 
 		if e.mistake == nil {
 			e.credentials, e.mistake = f.Parse(e.name, p.Value)
 		}
-		entries = append(entries, e)
+		if !e.repeats(latest[e.name]) {
+			entries, latest[e.name] = append(entries, e), e
+		}
 	}
 	if len(entries) == 0 {
 		return nil, nil, mistakes.Err()

@@ -126,6 +126,8 @@ func TestFaultyEntryFailsStartAndIsIgnoredByReload(t *testing.T) {
 		"bob@R: hunter2\nann: x\n":         {users{"ann": "x"}, "at sign"},
 		"bob: hunter2\nann: x\nbob: y\n":   {users{"ann": "x"}, "line 3 have the same name"},
 		"bob: hunter2\nann: x\nbob:\n":     {users{"ann": "x"}, "line 3 have the same name"},
+		"bob: y\nann: x\nbob: 'y'\n":       {users{"ann": "x", "bob": "y"}, ""},
+		"bob: y\nann: x\nbob: z\nbob: y\n": {users{"ann": "x"}, "have the same name"},
 		"ann: x\n---\nbob hunter2\n":       {users{"ann": "x"}, "line 3: want lines like"},
 		"ann: x\n---\n---\nbob: hunter2\n": {users{"ann": "x"}, "line 4: the text follows an empty YAML document"},
 		"---\n---\nbob hunter2\n":          {nil, "line 3: the text follows an empty YAML document"},
