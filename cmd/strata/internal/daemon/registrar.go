@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ const stopTimeout = 3 * time.Second
 //   - The entries that one edit adds or changes share a new session. The obsolete entries of the
 //     same service run until the new ones are ready or have failed, and then drain. That has no
 //     effect on an entry whose znode was taken over.
+//   - An edit that makes an entry faulty leaves its previous version running, and is reported.
 //   - A stop abandons the sessions, so the znodes remain for the next process until they expire.
 //
 // Only one goroutine may call reconcile and logChanges, and finally drain and abandon.
@@ -88,7 +90,12 @@ func (g *registrar) reconcile(want settings.Services) {
 	added := make(map[string][]*serviceEntry) // by service
 	shared := newSharedSession(g.node)
 	for i := range want {
-		if x := obsolete[want[i].Path()]; x != nil && x.Equal(&want[i]) {
+		x := obsolete[want[i].Path()]
+		if x == nil && want[i].Fault != nil {
+			x = g.onlyEntryLocked(want, want[i].Dir) // the edit may also have changed the ID
+		}
+		if x != nil && (x.Equal(&want[i]) || x.Fault == nil && want[i].Fault != nil) {
+			x.setEditFault(want[i].Fault)
 			next[i] = x
 			delete(obsolete, x.Path())
 			continue
@@ -102,7 +109,19 @@ func (g *registrar) reconcile(want settings.Services) {
 	g.entries = next
 }
 
-// failing returns the entries that fail their check or are not registered.
+// onlyEntryLocked returns the current entry of a service, if it is the only one and want lists only
+// one too. Otherwise it returns nil.
+func (g *registrar) onlyEntryLocked(want settings.Services, dir string) *serviceEntry {
+	runs := func(x *serviceEntry) bool { return x.Dir == dir }
+	listed := func(s settings.Service) bool { return s.Dir == dir }
+	i, j := slices.IndexFunc(g.entries, runs), slices.IndexFunc(want, listed)
+	if i < 0 || slices.ContainsFunc(g.entries[i+1:], runs) || slices.ContainsFunc(want[j+1:], listed) {
+		return nil
+	}
+	return g.entries[i]
+}
+
+// failing returns the entries that are faulty, fail their check or are not registered.
 func (g *registrar) failing() (all []admin.FailingRegistration) {
 	for _, x := range g.current() {
 		if err := x.problem(); err != nil {

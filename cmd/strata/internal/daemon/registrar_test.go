@@ -611,3 +611,54 @@ func TestWildcardAddressIsResolvedOnlyWithCluster(t *testing.T) {
 		f.expectReady(f.Host(1) + ":80")
 	})
 }
+
+func TestFaultyEditKeepsPreviousVersionOfEntry(t *testing.T) {
+	const unused = "check-service: x"
+	withFixture(t, func(t *testing.T, f *fixture) {
+		h := f.startHost(web("a:1", ""), web("b:1", ""))
+		h.edit(web("new:1", unused), web("a:1", unused), web("c:1", ""))
+		time.Sleep(10 * time.Second)
+		f.expectReady("a:1 c:1")
+		h.expectFailing("new:1 --check-service has no effect")
+		h.expectFailing("a:1 the edited entry is faulty, so its previous version runs until a restart: --check-service")
+
+		f.down.Store("a:1", true)
+		time.Sleep(10 * time.Second)
+		f.expectReady("c:1")
+		h.expectFailing("a:1 is down; the edited entry is faulty")
+
+		f.down.Delete("a:1")
+		h.edit(web("a:1", ""))
+		time.Sleep(10 * time.Second)
+		f.expectReady("a:1")
+		h.expectFailing("")
+
+		h.edit(web("a:1", unused))
+		time.Sleep(10 * time.Second)
+		h.edit()
+		time.Sleep(10 * time.Second)
+		f.expectReady("")
+	})
+}
+
+func TestFaultyEditOfOnlyEntryMayChangeItsAddress(t *testing.T) {
+	const unused = "check-service: x"
+	withFixture(t, func(t *testing.T, f *fixture) {
+		const db = `{name: db, address: "db:1"}`
+		h := f.startHost(web("a:1", ""), db)
+		h.edit(db, web(":1", unused))
+		time.Sleep(10 * time.Second)
+		f.expectReady("a:1")
+		h.expectFailing("the edited entry is faulty")
+
+		// With two entries before or after the edit, only the ID shows which one has been edited.
+		h.edit(web(":1", unused), web("b:1", ""))
+		time.Sleep(10 * time.Second)
+		f.expectReady("b:1")
+		h.edit(web("b:1", ""), web("c:1", ""))
+		time.Sleep(10 * time.Second)
+		h.edit(web("d:1", unused))
+		time.Sleep(10 * time.Second)
+		f.expectReady("")
+	})
+}

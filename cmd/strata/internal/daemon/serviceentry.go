@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -42,6 +43,8 @@ type serviceEntry struct {
 	node    discovery.Reader        // has the entry's login; set with reg; guarded by mu
 	reg     *discovery.Registration // nil until register has succeeded; guarded by mu
 	refusal error                   // why register has failed, or nil; guarded by mu
+	// editFault is the Fault of the entry that the file now has in this one's place; guarded by mu.
+	editFault error
 }
 
 // entryNode is a discovery.Node with an entry's login and session.
@@ -142,12 +145,32 @@ func (x *serviceEntry) failure() error {
 	return x.reg.CheckErr()
 }
 
-// problem returns the reason why the instance is not registered or fails its check, or nil.
+func (x *serviceEntry) setEditFault(fault error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.editFault = fault
+}
+
+// problem returns the reason why the instance is not registered, fails its check or ignores an edit
+// of its entry. It returns nil if there is none.
 func (x *serviceEntry) problem() error {
-	if _, reg := x.state(); reg != nil {
-		return cmp.Or(x.failure(), reg.Err())
+	x.mu.Lock()
+	reg, editFault := x.reg, x.editFault
+	x.mu.Unlock()
+	unregistered := errPending
+	if reg != nil {
+		unregistered = reg.Err()
 	}
-	return cmp.Or(x.failure(), errPending)
+	err := cmp.Or(x.failure(), unregistered)
+	if editFault == nil || x.Fault != nil {
+		return err
+	}
+
+	ignored := fmt.Errorf("the edited entry is faulty, so its previous version runs until a restart: %w", editFault)
+	if err != nil {
+		return fmt.Errorf("%s; %w", err.Error(), ignored) // logChanges must not see errPending
+	}
+	return ignored
 }
 
 // isStarting reports whether the instance has neither become ready nor failed yet.

@@ -29,7 +29,8 @@ type Service struct {
 	Login    string             // the name of the login file, or empty
 	// Fault is not nil if the entry has an option that no check uses. That fails only this entry,
 	// and not the file, on which the host's other clients depend. The entry's check then always
-	// returns Fault, which also removes an instance that an earlier process has left registered.
+	// returns Fault, which also removes an instance that an earlier process has left registered. A
+	// reload does not replace a valid entry with such a one.
 	Fault error
 
 	source *document.Node // the entry as written in the file
