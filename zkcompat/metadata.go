@@ -153,7 +153,9 @@ func (c *conn) countVisible(s *slot, path string) error {
 	after := c.prepareRead(&totalQuery)
 	hiddenQuery := totalQuery
 	hiddenQuery.Path = tiers.OwnPath
-	// As for any descendant, the client needs no permission on tiers.OwnPath.
+	// As for any descendant, the client needs no permission on tiers.OwnPath. An untrusted agent
+	// cannot claim this identity. If the ACL denies its read, the result includes the hidden
+	// znodes, like any others that an ACL protects.
 	hiddenQuery.Caller = append(slices.Clip(totalQuery.Caller), identity.Super())
 
 	previous := int32(-1)
@@ -162,7 +164,7 @@ func (c *conn) countVisible(s *slot, path string) error {
 		second := c.srv.cfg.Tier.Follow(c.srv.readCtx, hiddenQuery, first)
 		total, err := c.out.awaitResult(first)
 		hidden, hiddenErr := c.out.awaitResult(second)
-		if err == nil && !errors.Is(hiddenErr, tiers.ErrNoNode) {
+		if err == nil && !errors.Is(hiddenErr, tiers.ErrNoNode) && !errors.Is(hiddenErr, tiers.ErrNoAuth) {
 			err = hiddenErr
 		}
 

@@ -478,6 +478,34 @@ func TestCountOfVisibleZnodesIgnoresConcurrentWrites(t *testing.T) {
 	}
 }
 
+// untrustedTier ignores the identities of a read, as a member does for an untrusted agent.
+type untrustedTier struct{ *memtier.Tier }
+
+func (u untrustedTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	q.Caller = nil
+	return u.Tier.Follow(ctx, q, after)
+}
+
+func TestCountSucceedsIfServerMayNotReadMetadata(t *testing.T) {
+	t.Parallel()
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		tier := untrustedTier{memtier.New(memtier.Options{})}
+		t.Cleanup(tier.Close)
+		ts := newTestServerWithTier(t, tier.Tier, tier, mode, func(c *testConfig) { c.SuperDigest = superDigest })
+		c, super := ts.connect(), ts.connect()
+		super.addDigestAuth(superLogin)
+		want := map[string]int32{"/": c.countDescendants("/") + 1, "/zookeeper": c.countDescendants("/zookeeper") + 1}
+		private := create(tiers.OwnPath, "")
+		private.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("auth")}}
+		super.do(private, jute.CodeOK)
+		for path, n := range want {
+			if got := c.countDescendants(path); got != n {
+				t.Errorf("count of %s = %d, want %d", path, got, n)
+			}
+		}
+	})
+}
+
 // stalledTier never completes a count of descendants.
 type stalledTier struct{ *memtier.Tier }
 
