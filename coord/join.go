@@ -44,11 +44,15 @@ func (c *Config) mayBootstrapAlone() bool {
 }
 
 // CheckJoin compares cfg.Join with the members that cfg.Dir lists, without starting a node. It
-// returns [ErrJoinRequired] if [Open] would, and another error if cfg is invalid or the directory
-// is unreadable. It logs a warning if Join has only the member's own address, although there are
-// other voters. It neither locks nor modifies the directory, so the member may be running.
+// returns [ErrOtherName] or [ErrJoinRequired] if [Open] would, and another error if cfg is invalid
+// or the directory is unreadable. It logs a warning if Join has only the member's own address,
+// although there are other voters. It neither locks nor modifies the directory, so the member may
+// be running.
 func CheckJoin(cfg Config) error {
 	if err := cfg.complete(); err != nil {
+		return err
+	}
+	if err := datadir.CheckName(cfg.Dir, cfg.Name); err != nil {
 		return err
 	}
 	isOther := func(addr string) bool { return addr != cfg.Bind && addr != cfg.Advertise }
@@ -60,7 +64,6 @@ func CheckJoin(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}
-	cfg.Name = cmp.Or(StoredName(cfg.Dir), cfg.Name) // Open reports a different name
 	if alone {
 		return cfg.checkAlone(servers)
 	}

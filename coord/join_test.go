@@ -58,6 +58,17 @@ func (w *testNetwork) growToTwoVoters(join ...string) (one, two *Node, cfg Confi
 	return one, two, cfg
 }
 
+// openWithLog is like openNode, and also returns the node's log.
+func openWithLog(t *testing.T, cfg Config) (*Node, *logBuffer) {
+	t.Helper()
+	log := new(logBuffer)
+	cfg.Logger = log.logger()
+	n, err := Open(t.Context(), cfg)
+	failOnError(t, err)
+	t.Cleanup(func() { failOnError(t, n.Close()) })
+	return n, log
+}
+
 func awaitRefusal(t *testing.T, joiner *Node) {
 	t.Helper()
 	until(t, "the refused member names --join", func() bool {
@@ -125,6 +136,110 @@ func TestEmptiedFirstMemberWaitsForItsCluster(t *testing.T) {
 	})
 }
 
+const (
+	refusedMembersText = "other members are trying to reach this member"
+	emptyAgainText     = "restart it with an empty data directory and all members in --join"
+)
+
+func TestEmptiedMemberWithoutJoinAndItsClusterReportRemedy(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		one, two, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+		failOnError(t, one.Abort())
+		cfg.Dir, cfg.Join = t.TempDir(), nil
+		one, log := openWithLog(t, cfg)
+		time.Sleep(5 * time.Minute)
+		for name, n := range map[string]*Node{"one": one, "two": two} {
+			if got := n.Status().Notices; len(got) != 1 || !strings.Contains(got[0], emptyAgainText) {
+				t.Errorf("notices of %s = %q, want one with the advice to empty the directory", name, got)
+			}
+		}
+		if n := log.lines(refusedMembersText, "10.0.0.2", emptyAgainText); n < 1 || n > 6 {
+			t.Errorf("the emptied member has logged %d warnings in 5 minutes, want one per minute", n)
+		}
+
+		failOnError(t, two.Abort())
+		time.Sleep(2 * time.Minute)
+		if got := one.Status().Notices; len(got) > 0 {
+			t.Errorf("notices after the other member has stopped = %q, want none", got)
+		}
+	})
+}
+
+func TestVoterWithoutJoinReportsOnlyMembersWithValidCredentials(t *testing.T) {
+	t.Parallel()
+	type testCase struct {
+		voter, peer string // an empty peer has the voter's credentials, and any other its own
+		role        Role
+		reported    bool
+	}
+	cases := []testCase{
+		{"none", "key", Voter, true}, {"none", "key", Agent, false}, {"key", "", Agent, false},
+		{"key", "none", Voter, false}, {"key", "key", Voter, false},
+		{"TLS", "none", Voter, false}, {"TLS", "key", Voter, false}, {"TLS", "TLS", Voter, false},
+	}
+	for _, setting := range credentialSettings {
+		cases = append(cases, testCase{setting, "", Voter, true})
+	}
+	for _, c := range cases {
+		t.Run(fmt.Sprintf("%s and %s with %q", c.voter, c.role, c.peer), func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				credentials := newCredentials(t, c.voter)
+				one := openNode(t, w.memberAt(credentials, "one", loneAddr))
+				if c.peer != "" {
+					credentials = newCredentials(t, c.peer)
+				}
+				peer := w.memberAt(credentials, "two", secondAddr, loneAddr)
+				if peer.Role = c.role; c.role == Agent {
+					peer.Bind = ""
+				}
+				openNode(t, peer)
+				probe, err := w.net.Host("10.0.1.1").Dial(t.Context(), loneAddr)
+				failOnError(t, err)
+				defer probe.Close()
+				_, _ = probe.Write([]byte("GET / HTTP/1.0\r\n\r\n")) // the member closes the connection
+
+				time.Sleep(10 * time.Second)
+				notices := fmt.Sprint(one.Status().Notices)
+				if got := strings.Contains(notices, refusedMembersText); got != c.reported {
+					t.Errorf("notices = %s, want one about other members: %t", notices, c.reported)
+				}
+			})
+		})
+	}
+}
+
+func TestAutoInstanceRecognizesClusterOfVoterWithoutJoin(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		credentials := newCredentials(t, "key")
+		ready(t, openNode(t, w.memberAt(credentials, "one", loneAddr)))
+		cfg := w.memberAt(credentials, "two", secondAddr, loneAddr)
+		cfg.Role = Auto
+		instance, log := openWithLog(t, cfg)
+		ready(t, instance)
+		time.Sleep(time.Minute)
+		found, silent := log.lines(loneAddr, "already belongs to a cluster"), log.lines("no response")
+		if found != 1 || silent > 0 {
+			t.Errorf("logged %d clusters and %d silent addresses, want 1 and 0", found, silent)
+		}
+	})
+}
+
+func TestNameConflictAfterLostDiskAdvisesRetryFirst(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		one, _, cfg := w.growToTwoVoters(loneAddr, secondAddr)
+		failOnError(t, one.Abort())
+		cfg.Dir = t.TempDir()
+		_, err := Open(t.Context(), cfg)
+		first, _, _ := strings.Cut(fmt.Sprint(err), "choose another name")
+		if !errors.Is(err, ErrNameTaken) || !strings.Contains(first, "lost its disk, retry") {
+			t.Errorf("Open = %v, want ErrNameTaken with the advice to retry first", err)
+		}
+	})
+}
+
 func TestCheckJoinFollowsRaftConfiguration(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
@@ -161,14 +276,16 @@ func TestVoterNeedsNoJoinOnceOtherMembersAreGone(t *testing.T) {
 				failOnError(t, CheckJoin(cfg))
 				renamed := cfg
 				renamed.Name = "other"
-				failOnError(t, CheckJoin(renamed))
+				if err := CheckJoin(renamed); !errors.Is(err, ErrOtherName) {
+					t.Errorf("CheckJoin with another name = %v, want ErrOtherName", err)
+				}
 				one = openNode(t, cfg)
 				ready(t, one)
 
 				two = openNode(t, w.memberAt(Config{KeyFile: cfg.KeyFile}, "two", secondAddr, loneAddr))
 				awaitRefusal(t, two)
-				if notices := one.Status().Notices; len(notices) > 0 {
-					t.Errorf("notices = %q, want none about the previous member", notices)
+				if notices := fmt.Sprint(one.Status().Notices); strings.Contains(notices, "can't join") {
+					t.Errorf("notices = %s, want none about joining the previous member", notices)
 				}
 
 				failOnError(t, one.Close())

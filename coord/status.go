@@ -180,6 +180,9 @@ func (m *member) status() Status {
 	if notice := m.ownJoinNotice.Load(); notice != nil {
 		notices = append(notices, *notice)
 	}
+	if notice := m.port.NoMembersNotice(); notice != "" {
+		notices = append(notices, notice)
+	}
 	if warning := m.sessions.IDWarning(); warning != "" {
 		notices = append(notices, warning)
 	}

@@ -184,8 +184,10 @@ func TestCheckFlagReportsMissingJoinOfRunningMember(t *testing.T) {
 	}{
 		"no join":     {nil, 1, "--join " + all},
 		"insecure":    {[]string{"--insecure-members"}, 1, "--join " + all},
-		"own address": {[]string{"--join", "127.0.0.1:7400"}, 0, "second cluster"},
-		"all members": {[]string{"--join", all}, 0, ""},
+		"own address": {[]string{"--name", "one", "--join", "127.0.0.1:7400"}, 0, "second cluster"},
+		"all members": {[]string{"--name", "one", "--join", all}, 0, ""},
+		"wrong name":  {[]string{"--name", "two"}, 1, `created by member "one"`},
+		"no name":     {[]string{"--join", all}, 1, `created by member "one"`},
 	} {
 		code, _, stderr := runStrata(append([]string{"serve", "--check", "--data-dir", dir}, c.flags...)...)
 		if code != c.code || !strings.Contains(stderr, c.stderr) || c.stderr == "" && stderr != "" {

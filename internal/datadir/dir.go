@@ -122,6 +122,15 @@ func Open(path, name string) (*Dir, error) {
 	return d, nil
 }
 
+// CheckName returns ErrOtherName if Open would. It ignores all other faults of the directory, and
+// neither locks nor modifies it.
+func CheckName(path, name string) error {
+	if err := (&Dir{path: path}).load(name); errors.Is(err, ErrOtherName) {
+		return err
+	}
+	return nil
+}
+
 // StoredName returns the name of the member or instance that owns the directory at path, or "" if
 // it cannot be read. It neither locks nor modifies the directory.
 func StoredName(path string) string {

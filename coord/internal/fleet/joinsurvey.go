@@ -73,6 +73,9 @@ func (e *exchange) surveyJoin(ctx context.Context) *joinSurvey {
 
 		mu.Lock()
 		defer mu.Unlock()
+		if peernet.IsNoMembers(err) { // this instance can still be its agent
+			s.cluster = fmt.Errorf("the member at %s already belongs to a cluster, and accepts no other member", addr)
+		}
 		if err != nil {
 			s.failures[addr] = err
 			return

@@ -14,6 +14,10 @@ import (
 // different clusters.
 var ErrJoinConflict = errors.New("the join addresses belong to different clusters")
 
+// errLoneCluster replaces peernet.ErrNoMembers at a member that already has a cluster. The remedy
+// of that error would only bring two clusters into contact.
+var errLoneCluster = errors.New("the member there has no --join, and runs a cluster of its own; if it lost its disk and bootstrapped a second cluster, save any writes made there, then restart it with an empty data directory and all members in --join; if it belongs elsewhere, remove its address from --join")
+
 // RecordJoinGreetings records the greetings from the Join addresses, and makes an undecided member
 // join the cluster that they agree on. That cluster then takes precedence over any that dials it.
 //

@@ -60,7 +60,7 @@ func checkName(me Greeting, heard map[string]Greeting) error {
 		}
 		for _, a := range append(x.Known, knownMember{Name: x.Name, Identity: x.Identity}) {
 			if a.Name == me.Name && a.Identity != me.Identity {
-				return fmt.Errorf("coord: %w: the cluster at %s already has a member named %q: choose another name or, if that member has just crashed, retry in a few seconds", ErrNameTaken, addr, me.Name)
+				return fmt.Errorf("coord: %w: the cluster at %s already has a member named %q: if this member has just crashed or lost its disk, retry in a few seconds; if it is a different member, choose another name", ErrNameTaken, addr, me.Name)
 			}
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -134,11 +133,12 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 	switch {
 	case err == nil:
 		return "", false
-	case errors.Is(err, ErrOtherCluster), errors.Is(err, ErrJoinConflict):
+	case errors.Is(err, ErrOtherCluster), errors.Is(err, ErrJoinConflict),
+		errors.Is(err, errLoneCluster):
 		return err.Error(), true
 	case errors.Is(err, peernet.ErrKey):
 		return peernet.ErrKey.Error(), true
-	case strings.HasSuffix(err.Error(), peernet.ErrNoMembers.Error()):
+	case peernet.IsNoMembers(err):
 		return peernet.ErrNoMembers.Error(), true
 	case errors.Is(err, peernet.ErrNoTLS):
 		return peernet.ErrNoTLS.Error(), true

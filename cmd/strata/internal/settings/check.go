@@ -93,14 +93,17 @@ func (s *Member) loadFiles(log *slog.Logger) error {
 	return errs.Err()
 }
 
-// checkJoin verifies that --join suits the members in the data directory. Any other failure is only
-// a warning, because the caller may lack the member's permission to read that directory.
+// checkJoin verifies that --name and --join suit the data directory. Any other failure is only a
+// warning, because the caller may lack the member's permission to read that directory.
 func (s *Member) checkJoin(log *slog.Logger) error {
 	c := s.NodeConfig(nil)
 	c.Logger = log
 	err := coord.CheckJoin(c)
-	if err == nil || errors.Is(err, coord.ErrJoinRequired) {
+	switch {
+	case err == nil, errors.Is(err, coord.ErrJoinRequired):
 		return err
+	case errors.Is(err, coord.ErrOtherName):
+		return ExplainMemberError(err, s)
 	}
 	log.Warn("failed to check whether this member needs --join: repeat the check as the owner of --data-dir", "err", err)
 	return nil
