@@ -240,9 +240,8 @@ func (v *Value[T]) isJustEmptied(stamps []stamp, now time.Time) bool {
 			continue
 		}
 		if !s.equal(v.emptied) {
-			// Checks happen on demand, so the first can come long after the change. The
-			// modification time does not suffice either, because a file server's clock can be
-			// ahead.
+			// Checks happen on demand, so the first can come long after the change. But the
+			// modification time alone could be in the future, by a file server's clock.
 			v.emptied, v.emptiedAt = s, now
 			if modified := s.info.ModTime(); modified.Before(now) {
 				v.emptiedAt = modified

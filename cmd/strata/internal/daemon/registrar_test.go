@@ -660,5 +660,9 @@ func TestFaultyEditOfOnlyEntryMayChangeItsAddress(t *testing.T) {
 		h.edit(web("d:1", unused))
 		time.Sleep(10 * time.Second)
 		f.expectReady("")
+
+		h.edit(web("d:1", "check-server-name: x"))
+		time.Sleep(10 * time.Second)
+		h.expectFailing("d:1 --check-server-name has no effect")
 	})
 }
