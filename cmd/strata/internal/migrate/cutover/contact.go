@@ -74,7 +74,7 @@ func (c *Coordinator) isCutOff(period time.Duration) bool {
 
 // call sends q to one server. The request is a heartbeat if c may renew the lease.
 func (c *Coordinator) call(ctx context.Context, name string, q Request) (*Response, error) {
-	q.Peers, q.Version = c.Peers, protocolVersion
+	q.Peers = c.Peers
 	q.Heartbeat = c.isDriving() && c.contact.hasMajority(silenceLimit)
 	r, err := c.Transport.Call(ctx, name, &q)
 	if err != nil {
