@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	methodTake          byte = 1 // the request is a takeRequest; only release 0.11.0 sends it
+	// Do not reuse method 1, which earlier releases sent.
 	methodReportHosted  byte = 2 // the request is a hostedReport, and the response is empty
 	methodReportClosed  byte = 3 // the request is a closedReport, and the response is empty
 	methodReportClients byte = 4 // the request is a clientReport, and the response is empty
@@ -67,7 +67,6 @@ func NewNetwork(
 func (n *Network) Serve(m *Manager) {
 	n.server = peernet.Serve(n.port.Listener(peernet.Sessions), map[byte]peernet.Method{
 		// Handovers run one at a time, for the same reason as Manager.inTurn.
-		methodTake:          {Handle: handleTake(m), Ordered: true},
 		methodTakeAll:       {Handle: handleTakeAll(m), Ordered: true},
 		methodReportHosted:  {Handle: handleHostedReport(m)},
 		methodReportClosed:  {Handle: handleClosedReport(m)},

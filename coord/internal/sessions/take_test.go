@@ -150,11 +150,8 @@ func TestTakeReturnsTheAnswerForEachSession(t *testing.T) {
 	})
 }
 
-// The encoding of release 0.11.0, in which each record is an array.
-const (
-	wireTake    = 1
-	wireTakeAll = 5
-)
+// The encoding of release 0.12.0, in which each record is an array.
+const wireTakeAll = 5
 
 func wireAnswer(failed, superseded bool, a sessions.Answer) []any {
 	return []any{failed, []any{a.Held, int64(a.Timeout), a.MovedTo, a.Logged, int64(a.Away), a.Ended},
@@ -211,48 +208,6 @@ func TestBatchedHandoverKeepsItsEncoding(t *testing.T) {
 		for i, got := range c.members[0].take(requests...) {
 			if got["B"] != answers[i] {
 				t.Errorf("answers to request %d = %+v, want %+v", i, got, answers[i])
-			}
-		}
-	})
-}
-
-// A member of release 0.11.0 requests a single session with a method of its own.
-func TestMemberAnswersRequestForSingleSession(t *testing.T) {
-	runClusterOnce(t, 2, false, func(t *testing.T, c *cluster) {
-		asker, host := c.members[0], c.members[1]
-		client := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
-			return asker.port.Dial(ctx, peernet.Sessions, host.port.Addr().String())
-		})
-		defer client.Close()
-		for _, x := range []struct {
-			name             string
-			asOf, connection int64
-			want             sessions.Answer
-			err              bool
-		}{
-			{"current", 100, 5, sessions.Answer{Held: true, Timeout: 10 * time.Second}, false},
-			{"another connection", 100, 7, sessions.Answer{Superseded: true}, false},
-			{"outdated", 99, 5, sessions.Answer{}, true},
-		} {
-			id := host.reconnected(10*time.Second, 5, 100).ID
-			body, err := wire.Marshal([]any{int64(id), asker.name}, []any{x.asOf, x.connection, int64(5)})
-			if err != nil {
-				t.Fatal(err)
-			}
-			var want []byte
-			if !x.err {
-				want, err = wire.Marshal(&x.want, []any{x.want.Superseded})
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-
-			got, err := client.Call(t.Context(), wireTake, body)
-			if (err != nil) != x.err || !slices.Equal(got, want) {
-				t.Errorf("%s: response = %x, %v; want %x, or an error: %t", x.name, got, err, want, x.err)
-			}
-			if _, stays := host.Hosted(id); stays == x.want.Held {
-				t.Errorf("%s: the host has the session = %t, want %t", x.name, stays, !stays)
 			}
 		}
 	})
