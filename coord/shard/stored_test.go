@@ -32,18 +32,6 @@ func TestInstanceTakesOverStoredAssignmentsWithoutSeat(t *testing.T) {
 	})
 }
 
-// An instance of release 0.11.0 stops waiting for its seat if that znode stays empty.
-func TestCoordinatorAnnouncesSeats(t *testing.T) {
-	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
-		g.join("a", shard.Config{})
-		g.expect(g.router(), "a:2")
-		got, _, err := data.Get(t.Context(), g.node("operator"), path+"/assignments")
-		if want := `{"seats":true}`; err != nil || string(got) != want {
-			t.Errorf("the parent of the assignments = %q, %v; want %q", got, err, want)
-		}
-	})
-}
-
 // The cluster deletes the lock znodes of a group of lock.Shards after its last worker has left.
 func TestGroupOfLockShardsIsRefusedWithRemedy(t *testing.T) {
 	for name, znodes := range map[string]map[string]string{

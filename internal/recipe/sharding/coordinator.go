@@ -50,10 +50,6 @@ type coordinator struct {
 	deleted  []slot    // assignments and seats that the feed has reported as deleted
 }
 
-// barrierData is what a coordinator writes into the parent of all assignments at the start of its
-// term. Only instances of release 0.11.0 read it: without it, they do not wait for their [Seat].
-const barrierData = `{"seats":true}`
-
 // coordinate assigns the shards while this member is the coordinator. It returns if a write of
 // assignments fails, because its in-memory state may then differ from the stored one.
 func (g *Group) coordinate(ctx context.Context, t term) error {
@@ -62,7 +58,7 @@ func (g *Group) coordinate(ctx context.Context, t term) error {
 	}
 	// Write a barrier. Once the change feed has delivered it, the feed has also delivered all
 	// assignments that previous coordinators wrote.
-	receipt, err := t.commit(ctx, steps.Set(g.assignmentsPath(), []byte(barrierData)))
+	receipt, err := t.commit(ctx, steps.Set(g.assignmentsPath(), nil))
 	if err != nil {
 		return err
 	}

@@ -55,15 +55,8 @@ func parseField(values []string) (int64, error) {
 	return fence.ParseToken(values[0])
 }
 
-// Routed returns the fields for an attempt at a shard's primary. t holds the fields that the
-// request already has.
-func (t Tokens) Routed(token int64) Tokens {
-	if slices.Equal(t.Fencing, t.Route) {
-		t.Fencing = nil // a forwarded request of release 0.11.0 has the primary's token in both
-	}
-	t.Route = []string{strconv.FormatInt(token, 10)}
-	return t
-}
+// Routed returns the fields that an attempt at a shard's primary adds to its request.
+func Routed(token int64) Tokens { return Tokens{Route: []string{strconv.FormatInt(token, 10)}} }
 
 // Rejected reports whether the rejection values of a response refer to this attempt, which was then
 // not executed. Otherwise, a handler has passed on the response to a request of its own.
