@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -33,16 +32,6 @@ func readTTLTarget(ctx context.Context, t tiers.Tier, path string, fresh bool) (
 	}
 	q := tiers.Query{Path: path, Want: tiers.WantACL, Fresh: fresh && c.ReplicatedZxids, Prefix: !fresh}
 	v, err := t.Read(ctx, q)
-	if err == nil && !v.MarksTTLs && c.ReplicatedZxids {
-		// A member of release 0.11 marks TTL znodes only in a subtree, which costs more to read.
-		q.Want = tiers.WantSubtree
-		if sub, err := t.Read(ctx, q); retry.Transient(err) {
-			return ttlTarget{}, err
-		} else if err == nil && sub.MarksTTLs {
-			v = sub.Parts[0].View
-			v.MarksTTLs = true
-		}
-	}
 
 	z := ttlTarget{exists: !errors.Is(err, tiers.ErrNoNode)}
 	switch {

@@ -192,27 +192,15 @@ func TestPutWithTTLInterpretsItsRead(t *testing.T) {
 	hidden := func(_ *tiers.Query, _ *tiers.View, err *error) { *err = tiers.ErrNoAuth }
 	down := func(_ *tiers.Query, _ *tiers.View, err *error) { *err = tiers.ErrUnavailable }
 	unmarked := func(_ *tiers.Query, v *tiers.View, _ *error) { v.HasTTL, v.MarksTTLs = false, false }
-	oldMember := func(subtree hook) hook {
-		return func(q *tiers.Query, v *tiers.View, err *error) {
-			if q.Want != tiers.WantSubtree {
-				unmarked(q, v, err)
-			} else if subtree != nil {
-				subtree(q, v, err)
-			}
-		}
-	}
 	for name, c := range map[string]struct {
 		kind string
 		read hook
 		want error
 	}{
-		"stale replica":           {"expiring", stale, nil},
-		"no read permission":      {"expiring", hidden, strata.ErrNoAuth},
-		"outage":                  {"expiring", down, strata.ErrUnavailable},
-		"custom tier":             {"expiring", unmarked, nil},
-		"old member, TTL":         {"expiring", oldMember(nil), nil},
-		"old member, no TTL":      {"permanent", oldMember(nil), strata.ErrNodeExists},
-		"old member, then outage": {"permanent", oldMember(down), strata.ErrUnavailable},
+		"stale replica":      {"expiring", stale, nil},
+		"no read permission": {"expiring", hidden, strata.ErrNoAuth},
+		"outage":             {"expiring", down, strata.ErrUnavailable},
+		"custom tier":        {"expiring", unmarked, nil},
 	} {
 		for writer, write := range ttlWriters {
 			tree := memtier.New(memtier.Options{})

@@ -88,10 +88,7 @@ func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *ht
 	}
 
 	arrived := time.Now()
-	token, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
-		// Promise no more than the handle's TTL, because a later renewal can return to it. A member
-		// of release 0.11.0 grants less if its maximum has been lowered.
-		h.ttl = min(h.ttl, attached.Timeout)
+	token, err := l.withSession(ctx, h, func(ctx context.Context, _ tiers.Lease) error {
 		l.sessions.Touch(h.session)
 		poll := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
 		for l.sessions.SafeUntil(h.session).Before(arrived.Add(h.ttl)) {
