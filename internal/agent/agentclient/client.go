@@ -242,8 +242,6 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.feeds.instance.Store(w.Instance)
 	c.stall.atMember.Store(0)
 	c.noParts.Store(!w.Parts)
-	c.splitReads.ignored.Store(!w.Splits)
-	c.splitWrites.ignored.Store(!w.Splits)
 	c.routes.replace(decodeRoutes(w.Paths))
 	l.ReturnConfirms = w.Pauses // a server that does not pause would close the connection sooner
 

@@ -166,7 +166,7 @@ var ErrNotServing = errors.New("the member is not serving agents")
 
 // ErrOldRelease is the error of a connection attempt to a member or relay whose release is not
 // supported. The client keeps dialing, because that process may be about to be upgraded.
-var ErrOldRelease = errors.New("the member or relay runs Strata 0.10.0 or earlier: upgrade members and relays before their agents and commands")
+var ErrOldRelease = errors.New("the member or relay runs Strata 0.11.0 or earlier: upgrade members and relays before their agents and commands")
 
 var errUnused = errors.New("closed a spare connection because the agent connected to another member")
 
@@ -191,7 +191,7 @@ func (cn *connector) dial(
 	l.Unlimited = true
 	begun := time.Now()
 	w, err := handshake(l, protocol.Hello{
-		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true, DelaysReceipts: true,
+		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, DelaysReceipts: true,
 		Local: conn.LocalAddr().String(), Priority: peernet.HasPriority(ctx),
 	})
 	l.RoundTrip.Store(int64(time.Since(begun)))
@@ -208,7 +208,7 @@ func (cn *connector) dial(
 			err = cmp.Or(cn.c.pin.verify(w.Cluster), err)
 		}
 	}
-	if err == nil && !w.Renews {
+	if err == nil && !w.Splits {
 		err = ErrOldRelease
 	}
 	if err == nil && cn.isStale(w) {

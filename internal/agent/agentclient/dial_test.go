@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestMemberOfRelease0100IsRefusedUntilItIsUpgraded(t *testing.T) {
+func TestMemberOfRelease0110IsRefusedUntilItIsUpgraded(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var upgraded atomic.Bool
 		c := Open(Config{
@@ -23,7 +23,7 @@ func TestMemberOfRelease0100IsRefusedUntilItIsUpgraded(t *testing.T) {
 				here, there := net.Pipe()
 				go greet(t, protocol.NewLink(there, protocol.ServerBuffer), &protocol.Welcome{
 					Member: "m1", Paced: true, WriteIDs: true, ExtendedOps: true, Pauses: true,
-					Renews: upgraded.Load(),
+					Renews: true, Splits: upgraded.Load(),
 				})
 				return here, nil
 			},

@@ -244,7 +244,7 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 				Dial: func(context.Context, string) (net.Conn, error) {
 					here, there := net.Pipe()
 					member.Store(protocol.NewLink(there, protocol.ServerBuffer))
-					go greet(t, member.Load(), &protocol.Welcome{Member: "m1", Renews: true, Pauses: pauses})
+					go greet(t, member.Load(), &protocol.Welcome{Member: "m1", Splits: true, Pauses: pauses})
 					return here, nil
 				},
 			})
@@ -275,8 +275,8 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 func greet(t *testing.T, l *protocol.Link, w *protocol.Welcome) {
 	var h protocol.Hello
 	f, err := l.Read()
-	if err := errors.Join(err, wire.Unmarshal(f.Body, &h)); err != nil || !h.DelaysReceipts || !h.Paced {
-		t.Errorf("Hello = %+v, %v; want DelaysReceipts and Paced", h, err)
+	if err := errors.Join(err, wire.Unmarshal(f.Body, &h)); err != nil || !h.DelaysReceipts {
+		t.Errorf("Hello = %+v, %v; want DelaysReceipts", h, err)
 	}
 	l.Send(protocol.Message{Kind: protocol.KindResponse, Body: func() []any { return []any{w} }})
 	for err == nil {

@@ -18,13 +18,12 @@ var errSplit = fmt.Errorf("%w: the member does not accept this batch: send its r
 // splitter decides whether splittable reads, or writes, are refused without a round trip. See
 // tiers.Txn.Splittable. Its methods may be called concurrently.
 type splitter struct {
-	ignored   atomic.Bool // the member ignores the flag, so a batch would bypass its rate limits
 	refusedAt atomic.Pointer[time.Time]
 }
 
 func (s *splitter) refuses() bool {
 	at := s.refusedAt.Load()
-	return s.ignored.Load() || at != nil && time.Since(*at) < splitPeriod
+	return at != nil && time.Since(*at) < splitPeriod
 }
 
 // record notes the member's response to a splittable request.

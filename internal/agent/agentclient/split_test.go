@@ -23,9 +23,5 @@ func TestSplitterRepeatsRefusalForOnePeriod(t *testing.T) {
 		if s.refuses() {
 			t.Error("refuses after the period = true, want false")
 		}
-		s.ignored.Store(true)
-		if !s.refuses() {
-			t.Error("refuses at an older member = false, want true")
-		}
 	})
 }

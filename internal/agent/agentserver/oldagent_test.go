@@ -114,12 +114,13 @@ func TestRefusalsOfOldAgentsAreLoggedOncePerMinute(t *testing.T) {
 	})
 }
 
-// Agents of release 0.11.0 fall back to older behavior unless these fields are set.
-func TestWelcomeHasFieldsThatRelease0110Reads(t *testing.T) {
+// Agents of release 0.12.0 refuse a server without Renews, and send no batches without Splits. For
+// the other fields, see protocol.Welcome.
+func TestWelcomeHasFieldsThatEarlierAgentsRead(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		_, w := newHelloTest(t, false).greet(helloOf0100)
-		if !w.Paced || !w.WriteIDs || !w.ExtendedOps || !w.Renews {
-			t.Errorf("Welcome = %+v, want Paced, WriteIDs, ExtendedOps and Renews", w)
+		if !w.Paced || !w.WriteIDs || !w.ExtendedOps || !w.Renews || !w.Splits {
+			t.Errorf("Welcome = %+v, want Paced, WriteIDs, ExtendedOps, Renews and Splits", w)
 		}
 	})
 }

@@ -80,7 +80,7 @@ func runPauseTest(t *testing.T, relay bool, test func(*testing.T, *pauseTest)) {
 		})
 		t.Cleanup(func() { s.Close() })
 
-		x.send(protocol.KindHello, &protocol.Hello{Paced: true, DelaysReceipts: true})
+		x.send(protocol.KindHello, &protocol.Hello{DelaysReceipts: true})
 		f, err := x.link.Read()
 		if err := errors.Join(err, wire.Unmarshal(f.Body, &x.welcome)); err != nil {
 			t.Fatal(err)

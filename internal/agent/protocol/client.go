@@ -15,7 +15,7 @@ type ClientClaim struct {
 	OtherIdentities []string
 	Tag             string
 	Watches         int64 // the number of watches plus one, or 0 if it is unknown
-	FixedTimeout    bool  // see sessioninfo.Record; release 0.11.0 neither sends nor reads it
+	FixedTimeout    bool  // see sessioninfo.Record
 }
 
 // ClaimOf returns the claim for the client that r describes. r may be nil.

@@ -49,7 +49,7 @@ var sentinels = []error{
 }
 
 // wireTexts holds the messages that are sent for some unwrapped sentinel errors. They differ from
-// the errors' own messages, and stay because release 0.11.0 sends them and recognizes those errors
+// the errors' own messages, and stay because release 0.12.0 sends them and recognizes those errors
 // by them.
 var wireTexts = map[error]string{
 	tiers.ErrNodeExists:     "znode exists already",

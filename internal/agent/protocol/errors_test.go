@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Release 0.11.0 sends and recognizes bare sentinels by these numbers and texts.
+// Release 0.12.0 sends and recognizes bare sentinels by these numbers and texts.
 func TestBareSentinelsKeepTheirWireTexts(t *testing.T) {
 	for number, text := range map[int32]string{
 		1:  "znode does not exist",

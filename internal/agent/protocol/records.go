@@ -58,7 +58,7 @@ type Hello struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Release  string
 	Pieces   bool   // this is an agent's secondary connection, for chunks of large values
-	Paced    bool   // always set, because release 0.11.0 reads it
+	Paced    bool   // unused; it only keeps the position of the next field
 	Local    string // the agent's own address, which a relay hides
 	Priority bool   // the agent has a running lease
 	// DelaysReceipts is set if the agent confirms responses only as fast as it processes them,
@@ -68,6 +68,10 @@ type Hello struct {
 }
 
 // Welcome is the response to a Hello.
+//
+// WriteIDs, ExtendedOps and Paced are always set. Agents of releases 0.10.0 and 0.11.0 send the
+// same Hello as those of 0.12.0, so the server cannot refuse them, and without these fields they
+// would silently switch to a protocol that it does not implement.
 type Welcome struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Err      Failure
@@ -83,12 +87,12 @@ type Welcome struct {
 	Cut      bool   // like Alone, but set only by members that send Topology.Cut
 	Leads    bool   // the member is the leader
 	From     string // the agent's address as seen by the member
-	WriteIDs bool   // always set, because release 0.11.0 reads it
+	WriteIDs bool
 	Replaced string // sent by a relay: the cluster that it used before it adopted Cluster
 
 	Quarantined []string // as in Topology
 	Parts       bool     // the member accepts tiers.WantParts
-	ExtendedOps bool     // always set, because release 0.11.0 reads it
+	ExtendedOps bool
 
 	// WantsPasswords is set if the member accepts a digest identity only after its [Login].
 	WantsPasswords bool
@@ -98,17 +102,16 @@ type Welcome struct {
 	// SyncedThrough is the Mzxid after which the member has missed the writes to eventual routes.
 	// It is 0 if the member has a quorum.
 	SyncedThrough int64
-	// Paced is always set, because release 0.11.0 reads it.
-	Paced bool
+	Paced         bool
 	// NoSessionIDs is as in Topology.
 	NoSessionIDs bool
 	// Pauses is set if the server pauses this connection's requests while its link is full, instead
 	// of closing it. Only a relay's own server does not.
 	Pauses bool
-	// Renews is set if the server supports KindRenew. Every supported release sets it, so the
-	// client refuses a server that does not.
+	// Renews is always set, because release 0.12.0 refuses a server without it.
 	Renews bool
-	// Splits is set if the server honors tiers.Txn.Splittable and tiers.Query.Splittable.
+	// Splits is set if the server honors tiers.Txn.Splittable and tiers.Query.Splittable. Every
+	// supported release sets it, so the client refuses a server that does not.
 	Splits bool
 }
 

@@ -17,8 +17,7 @@ type Attach struct {
 	MayBackOff bool
 	Client     ClientClaim
 	// Window is the size of the session's responses, in bytes, that the member may send beyond
-	// those that a KindSessionReceipt has confirmed. 0 means no limit. Agents of release 0.11.0 do
-	// not send it, and its members ignore it.
+	// those that a KindSessionReceipt has confirmed. 0 means no limit.
 	Window int
 }
 

@@ -73,8 +73,7 @@ type Txn struct {
 	// if one was dropped.
 	Attachment uint64
 	Restart    bool
-	// Shared negates tiers.Txn.Exclusive. An agent of release 0.11.0 omits it, so all its creates
-	// wait for the exchange, including those of its ZooKeeper clients.
+	// Shared negates tiers.Txn.Exclusive.
 	Shared     bool
 	Splittable bool
 }
