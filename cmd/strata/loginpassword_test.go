@@ -31,8 +31,12 @@ func TestTrustingLoginHashesIsRefused(t *testing.T) {
 		!strings.Contains(stderr, want) {
 		t.Errorf("--check with true: exit %d, %q, want 1 and %q", code, stderr, want)
 	}
-	if code, _, stderr := runCheck(t, "trust-login-hashes: false\n"); code != 0 || stderr != "" {
+	code, stdout, stderr := runCheck(t, "trust-login-hashes: false\n")
+	if code != 0 || stderr != "" {
 		t.Errorf("--check with false: exit %d, %q, want 0 and no warning", code, stderr)
+	}
+	if strings.Contains(stdout, "trust-login-hashes") {
+		t.Errorf("--check with false printed %q, want the settings without that key", stdout)
 	}
 }
 

@@ -10,10 +10,6 @@ data-dir: /var/lib/strata
 admin-listen: 0.0.0.0:8080
 trust-loopback: false
 
-# Agents and commands always prove a login with its password. This key keeps that requirement after
-# a downgrade to release 0.11.0, where the default is true.
-trust-login-hashes: false
-
 # For three members, uncomment these keys, adjusting name, bind and the file names on each host.
 # Create the cluster key and the certificates with "strata ca".
 #name: one

@@ -98,8 +98,6 @@ spec:
             - --admin-listen=0.0.0.0:8080
             # Sidecars and forwarded ports need a credential. kubectl exec finds one in /data.
             - --trust-loopback=false
-            # Keeps passwords required after a downgrade to release 0.11.0, where the default is true.
-            - --trust-login-hashes=false
             # Existing and restored clusters ignore this flag.
             - --initial-acl-inherit
             # Commands in a member's pod can repair any znode.

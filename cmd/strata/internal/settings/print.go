@@ -28,7 +28,7 @@ import (
 func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	var own, clusters, adopted string
 	flags.VisitAll(func(f *pflag.Flag) {
-		if !isKey(f) {
+		if !isKey(f) || f.Name == trustHashesFlag {
 			return
 		}
 		text := s.formatFlag(f, s.remarkOn(f.Name))

@@ -17,12 +17,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// trustHashesFlag has no effect, and appears neither in the help nor in the output of --check. The
+// value false is still accepted, because the file in the packages of release 0.12.0 has it.
+const trustHashesFlag = "trust-login-hashes"
+
 // securitySettings holds the flags that apply to several listeners.
 type securitySettings struct {
 	trustLoopback bool
 	superUsers    []string // members only
 	tlsDir        string   // members only
-	trustHashes   bool     // members only; accepted only if false, which packages and charts set
+	trustHashes   bool     // members only; see trustHashesFlag
 	aclInherit    bool     // members only
 
 	// protectsPeerPort is set if --trust-loopback=false is explicit, or follows from --tls-dir,
@@ -43,8 +47,8 @@ func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 	f.StringVar(&s.tlsDir, "tls-dir", "",
 		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false")
-	f.BoolVar(&s.trustHashes, "trust-login-hashes", false,
-		"must be false: agents and commands always prove a digest login with its password")
+	f.BoolVar(&s.trustHashes, trustHashesFlag, false, "")
+	f.Lookup(trustHashesFlag).Hidden = true
 	f.BoolVar(&s.aclInherit, "initial-acl-inherit", false,
 		"turn on ACL inheritance when forming a new cluster; existing clusters ignore this flag (see \"strata acl inherit\")")
 	f.StringArrayVar(&s.superUsers, "super-user", nil,
