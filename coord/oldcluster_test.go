@@ -24,16 +24,19 @@ import (
 
 const oldLeaderAddr = "10.0.9.1:7400"
 
-// serveOldLeader serves the greeting and the fleet status of a leader that runs release 0.11.0. The
-// result sets the cluster's feature level.
-func serveOldLeader(t *testing.T, w *testNetwork, level strong.Level) *atomic.Uint32 {
+// serveOldLeader serves the greeting and the fleet status of a leader at feature level 7. It runs
+// release 0.11.0, or 0.12.0 while the result is set.
+func serveOldLeader(t *testing.T, w *testNetwork) (upgraded *atomic.Bool) {
 	t.Helper()
-	var current atomic.Uint32
-	current.Store(uint32(level))
+	upgraded = new(atomic.Bool)
 	greet := func(context.Context, net.Addr, []byte) ([]byte, error) {
-		return wire.Marshal(&membership.Greeting{Name: "old", Cluster: "cluster"}, &membership.Release{
-			Version: "0.11.0", Newest: 7, Level: strong.Level(current.Load()), Identifies: true,
-		})
+		const objection, level = "", strong.Level(7)
+		me := &membership.Greeting{Name: "old", Cluster: "cluster"}
+		if upgraded.Load() {
+			r := &membership.Release{Version: "0.12.0", Newest: 8, Level: level}
+			return wire.Marshal(me, r, objection, level)
+		}
+		return wire.Marshal(me, &membership.Release{Version: "0.11.0", Newest: 7, Level: level}, objection)
 	}
 	report := func(context.Context, net.Addr, []byte) ([]byte, error) {
 		return json.Marshal(fleet.Status{
@@ -48,7 +51,12 @@ func serveOldLeader(t *testing.T, w *testNetwork, level strong.Level) *atomic.Ui
 		peerrpc.MethodHello: {Handle: greet}, peerrpc.MethodStatus: {Handle: report},
 	}, log)
 	t.Cleanup(func() { failOnError(t, errors.Join(server.Close(), port.Close())) })
-	return &current
+	return upgraded
+}
+
+// oldRelease returns the release of a member that peers take for one of 0.11.0.
+func oldRelease() *membership.Release {
+	return &membership.Release{Version: "0.11.0", Newest: 7}
 }
 
 // expectOldCluster checks that err is ErrOldCluster with both remedies.
@@ -57,7 +65,7 @@ func expectOldCluster(t *testing.T, operation string, err error) {
 	if !errors.Is(err, ErrOldCluster) {
 		t.Fatalf("%s = %v, want ErrOldCluster", operation, err)
 	}
-	for _, remedy := range []string{"strata upgrade --yes", "stop all members"} {
+	for _, remedy := range []string{"until all members run 0.12.0", "stop all members"} {
 		if !strings.Contains(err.Error(), remedy) {
 			t.Errorf("%s = %v, want the remedy %q", operation, err, remedy)
 		}
@@ -79,20 +87,65 @@ func fileContents(t *testing.T, dir string) map[string]string {
 	return contents
 }
 
+// expectRefusedStart checks that Open returns ErrOldCluster without changing a file.
+func (w *testNetwork) expectRefusedStart(operation string, cfg Config, ip string) {
+	w.t.Helper()
+	before := fileContents(w.t, cfg.Dir)
+	_, err := w.tryOpen(cfg, ip)
+	expectOldCluster(w.t, operation, err)
+	if got := fileContents(w.t, cfg.Dir); !maps.Equal(got, before) {
+		w.t.Errorf("%s: files after the refusal = %q, want %q", operation, got, before)
+	}
+}
+
 func TestMemberDoesNotJoinOldCluster(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		level := serveOldLeader(t, w, 2)
+		upgraded := serveOldLeader(t, w)
 		cfg := Config{Name: "new", Dir: t.TempDir(), Join: []string{oldLeaderAddr}}
-		_, err := w.tryOpen(cfg, "10.0.0.1")
-		expectOldCluster(t, "Open at level 2", err)
-		if got := fileContents(t, cfg.Dir); len(got) > 0 {
-			t.Errorf("files after the refusal = %v, want none", got)
-		}
+		w.expectRefusedStart("Open beside 0.11.0", cfg, "10.0.0.1")
 
-		level.Store(uint32(strong.OldestLevel))
+		upgraded.Store(true)
 		if _, err := w.tryOpen(cfg, "10.0.0.1"); err != nil {
-			t.Errorf("Open at level %d = %v, want nil", strong.OldestLevel, err)
+			t.Errorf("Open beside 0.12.0 = %v, want nil", err)
+		}
+	})
+}
+
+func TestMemberDoesNotRestartBesideSavedOldMember(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		first := Config{Name: "a", Dir: t.TempDir()} // its Join has only its own address
+		founder := first
+		founder.releaseOverride = &membership.Release{Version: "0.12.0", Newest: 7, Oldest: 7}
+		a, oldDir := w.open(founder, "10.0.0.1"), t.TempDir()
+		b := w.mustStartRelease(oldRelease(), "b", "10.0.0.2", oldDir, 0, "10.0.0.1:7400")
+		ready(t, a, b)
+		time.Sleep(time.Minute) // until the members have saved each other's addresses
+		failOnError(t, a.Close())
+		w.expectRefusedStart("Open beside the saved member", first, "10.0.0.1")
+
+		failOnError(t, b.Close())
+		a = w.open(first, "10.0.0.1")
+		ready(t, a, w.mustStartRelease(nil, "b", "10.0.0.2", oldDir, 0, "10.0.0.1:7400"))
+	})
+}
+
+// Release 0.11.0 cannot be a member above level 7, so the saved addresses need no greeting.
+func TestRestartAboveOldestLevelDoesNotWaitForSavedMembers(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		first := Config{Name: "a", Dir: t.TempDir()}
+		a := w.open(first, "10.0.0.1")
+		ready(t, a, w.start("b", "10.0.0.2", t.TempDir(), 0, "10.0.0.1"))
+		time.Sleep(time.Minute) // until the members have saved each other's addresses
+		failOnError(t, a.Close())
+
+		w.net.Partition([]string{"10.0.0.1"}, []string{"10.0.0.2"})
+		start := time.Now()
+		w.open(first, "10.0.0.1")
+		if took := time.Since(start); took >= peerrpc.Timeout {
+			t.Errorf("Open in an outage took %v, want less than the timeout of a greeting", took)
 		}
 	})
 }
@@ -100,91 +153,42 @@ func TestMemberDoesNotJoinOldCluster(t *testing.T) {
 func TestInstanceWithoutVoteDoesNotJoinOldFleet(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		level := serveOldLeader(t, w, 5)
+		upgraded := serveOldLeader(t, w)
 		cfg := Config{Role: Auto, Dir: t.TempDir(), Join: []string{oldLeaderAddr}, BootstrapExpect: 3}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-
-		// A new instance knows no member yet, so it finds out from the leader.
-		n := w.open(cfg, "10.0.0.1")
-		expectOldCluster(t, "Ready", n.Ready(ctx))
-		expectOldCluster(t, "DeployErr", n.DeployErr())
-		if n.backend.(*autoNode).instance.Status().Problem == "" {
-			t.Error("the instance reports no problem, so the leader could choose it as a voter")
-		}
-		failOnError(t, n.Close())
-
-		before := fileContents(t, cfg.Dir)
 		_, err := w.tryOpen(cfg, "10.0.0.1")
-		expectOldCluster(t, "Open with the saved members", err)
-		if got := fileContents(t, cfg.Dir); !maps.Equal(got, before) {
-			t.Errorf("files after the refusal = %v, want %v", got, before)
-		}
+		expectOldCluster(t, "Open of a new instance", err)
 
-		level.Store(uint32(strong.OldestLevel))
-		failOnError(t, w.open(cfg, "10.0.0.1").Close())
-
-		// A refused instance that keeps running joins once the fleet has been upgraded.
-		level.Store(5)
-		cfg.Dir = t.TempDir()
-		n = w.open(cfg, "10.0.0.1")
-		expectOldCluster(t, "Ready", n.Ready(ctx))
-		level.Store(uint32(strong.OldestLevel))
-		until(t, "the refusal ends", func() bool { return !errors.Is(n.ReadyErr(), ErrOldCluster) })
-		if problem := n.backend.(*autoNode).instance.Status().Problem; problem != "" {
-			t.Errorf("problem after the upgrade = %q, want none", problem)
-		}
+		upgraded.Store(true)
+		n := w.open(cfg, "10.0.0.1")
+		until(t, "the instance has saved the leader", func() bool {
+			return len(n.backend.(*autoNode).dir.State().Members) > 0
+		})
 		failOnError(t, n.Close())
+
+		upgraded.Store(false)
+		cfg.Join = []string{"10.0.9.2:7400"}
+		w.expectRefusedStart("Open with the saved members", cfg, "10.0.0.1")
 
 		w.net.Partition([]string{"10.0.0.1"}, []string{"10.0.9.1"})
 		start := time.Now()
 		w.open(cfg, "10.0.0.1")
-		if took := time.Since(start); took > 0 {
-			t.Errorf("Open in an outage took %v after a passed check, want no wait", took)
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("Open in an outage took %v, want at most 1s", took)
 		}
 	})
 }
 
-// The instance's agent connection can be ready before its first report has reached the leader.
-func TestInstanceChecksConnectedMember(t *testing.T) {
+// The member of a voting instance knows only the saved addresses, which may all have changed.
+func TestVotingInstanceDoesNotRestartBesideOldMemberAtJoinAddress(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		serveOldLeader(t, w, 5)
-		n := w.open(Config{
-			Role: Auto, Dir: t.TempDir(), Join: []string{"10.0.9.2:7400"}, BootstrapExpect: 3,
-		}, "10.0.0.1")
-		n.backend.(*autoNode).instance.CheckConnectedMember(t.Context(),
-			func(context.Context) (string, error) { return oldLeaderAddr, nil })
-		expectOldCluster(t, "ReadyErr", n.ReadyErr())
-	})
-}
+		cfg := Config{Role: Auto, Dir: t.TempDir()}
+		n := w.open(cfg, "10.0.0.1")
+		ready(t, n)
+		failOnError(t, n.Close())
 
-func TestLeaderDoesNotRaiseLevelBesideOldVoter(t *testing.T) {
-	t.Parallel()
-	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		join := []string{"10.0.0.1:7400", "10.0.0.2:7400"}
-		dirs := []string{t.TempDir(), t.TempDir()}
-		leader := w.mustStartRelease(nil, "a", "10.0.0.1", dirs[0], 2, join...)
-		old := w.mustStartRelease(&membership.Release{Version: "0.9.0", Newest: 6, Identifies: true},
-			"b", "10.0.0.2", dirs[1], 2, join...)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		expectOldCluster(t, "Ready of the leader", leader.Ready(ctx))
-		time.Sleep(10 * time.Second)
-		for _, n := range []*Node{leader, old} {
-			if got := n.Outlook().Level; got != 0 {
-				t.Errorf("level at %s = %d, want 0", n.Name(), got)
-			}
-		}
-		if leader.Status().RaftState == "Leader" || leader.member().strong.DiskErr() == nil {
-			t.Error("the leader has not halted, so no other member can lead")
-		}
-
-		failOnError(t, errors.Join(leader.Close(), old.Close()))
-		a := w.mustStartRelease(nil, "a", "10.0.0.1", dirs[0], 2, join...)
-		ready(t, a, w.mustStartRelease(nil, "b", "10.0.0.2", dirs[1], 2, join...))
-		if got := a.Outlook().Level; got != int(strong.OldestLevel) {
-			t.Errorf("level after a full restart = %d, want %d", got, strong.OldestLevel)
-		}
+		w.mustStartRelease(oldRelease(), "old", "10.0.0.2", t.TempDir(), 0, "10.0.0.3:7400")
+		cfg.Join, cfg.BootstrapExpect = []string{"10.0.0.2:7400"}, 1
+		w.expectRefusedStart("Open of a voter", cfg, "10.0.0.1")
 	})
 }

@@ -167,7 +167,10 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 		}
 		ready(t, w.mustStartRelease(nil, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400"))
 
-		future := &membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: strong.NewestLevel + 1}
+		future := &membership.Release{
+			Version: "9.0.0", Newest: strong.NewestLevel, Level: strong.NewestLevel + 1,
+			Oldest: strong.OldestLevel,
+		}
 		later := w.mustStartRelease(future, "later", "10.0.0.3", t.TempDir(), 1)
 		ready(t, later)
 		dir = filepath.Join(t.TempDir(), "data")

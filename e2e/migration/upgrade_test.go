@@ -138,16 +138,16 @@ func expectOldCluster(t *testing.T, s *server) {
 	t.Helper()
 	until(t, "the upgraded process exits", func() bool { return !s.agent.Running() })
 	message := strings.Join(s.agent.printed("strata: "), "\n")
-	for _, want := range []string{"was not modified", "strata upgrade --yes", "stop all members"} {
+	for _, want := range []string{"was not modified", "until all members run 0.12.0", "stop all members"} {
 		if !strings.Contains(message, want) {
 			t.Errorf("the upgraded process exited with %q, want %q in it", message, want)
 		}
 	}
 }
 
-// Release 0.11.0 imports at feature level 2. Both remedies of the refusal keep the rollback
-// possible.
-func TestMigrationBelowOldestLevelRefusesRollingUpgrade(t *testing.T) {
+// Release 0.11.0 imports at feature level 2. A full restart raises that level, and keeps the
+// rollback possible.
+func TestMigrationOfOldReleaseRefusesRollingUpgrade(t *testing.T) {
 	u := newUpgrade(t, "0.11.0")
 	u.restartAgents(t, u.current, u.last)
 	u.expectMixedCutoverRefused()
@@ -163,16 +163,6 @@ func TestMigrationBelowOldestLevelRefusesRollingUpgrade(t *testing.T) {
 		expectOldCluster(t, u.last)
 		u.restartAgents(t, u.old, u.last)
 	})
-	u.step("a raise by the earlier release", func() {
-		until(t, "the level is raised", func() bool {
-			return exec.Command(u.old, "upgrade", "--yes", "--admin", u.last.admin).Run() == nil
-		})
-	})
-	u.restart("a rolling upgrade", u.current, u.last)
-	u.switchTo("rollback")
-
-	u.restartAgents(t, u.old, u.last)
-	u.switchTo("cutover")
 	u.restart("a full restart", u.current, u.servers...)
 	u.switchTo("rollback")
 

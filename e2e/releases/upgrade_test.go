@@ -17,14 +17,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// This file upgrades a cluster below oldestLevel, whose members run the last release that supports
-// such a cluster. The tests build that release from the Git history.
+// This file checks that a start beside members of oldRelease is refused, and that both remedies
+// work. The tests build that release from the Git history.
 
 const (
 	oldRelease = "0.11.0"
@@ -135,7 +136,7 @@ func (c *oldCluster) expectRefusal(member *launch.Server) {
 
 func (w *workspace) expectRemedies(message string) {
 	w.t.Helper()
-	for _, want := range []string{oldRelease, `"strata upgrade --yes"`, "stop all members"} {
+	for _, want := range []string{"until all members run 0.12.0", "stop all members"} {
 		if !strings.Contains(message, want) {
 			w.t.Errorf("refusal = %q, want a text with %q", message, want)
 		}
@@ -198,16 +199,27 @@ func (c *oldCluster) refuseUpgradeOf(i int) {
 	})
 }
 
-func TestRollingUpgradeIsRefusedUntilLevelIsRaised(t *testing.T) {
+func TestRollingUpgradeIsRefusedUntilMembersRunPreviousRelease(t *testing.T) {
 	c := startOldCluster(t)
 	c.refuseUpgradeOf(0)
 	c.startAgain(c.old, 0)
 	c.checkData("after the refusal", oldLevel)
 
 	c.raiseLevel(c.members[0])
-	for i := range c.members {
-		c.stop(c.members[i])
-		c.awaitReady(c.startAgain(c.workspace, i))
+	c.until("the first member has applied the raise", func() bool {
+		return c.parseLevel(c.get(c.members[0], "/v1/upgrade")) == oldestLevel
+	})
+	c.refuseUpgradeOf(0)
+	c.awaitReady(c.startAgain(c.old, 0))
+
+	program, err := previousBinary()
+	check(t, err)
+	previous := &workspace{fixture: c.fixture, t: t, dir: c.dir, program: program}
+	for _, release := range []*workspace{previous, c.workspace} {
+		for i := range c.members {
+			c.stop(c.members[i])
+			c.awaitReady(c.startAgain(release, i))
+		}
 	}
 	c.checkUpgraded()
 }
@@ -249,21 +261,6 @@ func (c *oldCluster) startUnseen(i int) *launch.Server {
 	return member
 }
 
-// The upgraded member starts first, and then wins the election with the vote of an old member.
-func TestRollingUpgradeIsRefusedByLeaderThatFindsOldVoter(t *testing.T) {
-	c := startOldCluster(t)
-	c.stopWithLagging(1)
-	upgraded := c.startUnseen(0)
-	c.startAgain(c.old, 1)
-	c.expectRefusal(upgraded)
-
-	// Only the previous leader can win again, so it would commit any entry that it has proposed.
-	c.awaitReady(c.startAgain(c.old, 0))
-	c.startAgain(c.old, 2)
-	c.checkData("after the refusal", oldLevel)
-	c.stop(c.members...)
-}
-
 // The upgraded member starts first, and then follows an old leader.
 func TestRollingUpgradeLeavesFollowerOfOldLeaderUnready(t *testing.T) {
 	c := startOldCluster(t)
@@ -271,7 +268,7 @@ func TestRollingUpgradeLeavesFollowerOfOldLeaderUnready(t *testing.T) {
 	upgraded := c.startUnseen(0)
 	leader := c.awaitReady(c.startAgain(c.old, 1))
 	c.awaitReady(c.startAgain(c.old, 2))
-	const want = "strata upgrade --yes"
+	const want = "stop all members"
 	polltest.UntilNoError(t, "the follower names the remedy", pollInterval, waitTimeout, func() error {
 		body, err := upgraded.Get("/readyz")
 		if err == nil {
@@ -284,14 +281,9 @@ func TestRollingUpgradeLeavesFollowerOfOldLeaderUnready(t *testing.T) {
 	})
 	c.checkLevel("beside an upgraded follower", oldLevel, leader)
 
-	// The old leader raises the cluster only to the highest level of any member, which it lacks. The
-	// remedy therefore needs the old release on the follower too.
-	c.stop(upgraded)
-	c.awaitReady(c.startAgain(c.old, 0))
-	c.raiseLevel(leader)
+	c.stop(c.members...)
 	for i := range c.members {
-		c.stop(c.members[i])
-		c.awaitReady(c.startAgain(c.workspace, i))
+		c.startAgain(c.workspace, i)
 	}
 	c.checkUpgraded()
 }
@@ -328,29 +320,23 @@ func TestRollingUpgradeOfFleetIsRefusedButFullRestartRaisesLevel(t *testing.T) {
 	check(t, os.Mkdir(w.path("host"), 0o700))
 	check(t, os.Rename(w.path(autoDir), w.path("host/0")))
 	voterAddr := freeAddr(t)
-	old := w.startOldInstance(programs.fleet, "host", voterAddr)
-
-	// A new instance knows no member until it has reached the leader.
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cfg := coord.Config{
 		Role: coord.Auto, Dir: w.path("added"), Bind: freeAddr(t), Join: []string{voterAddr}, Zone: "b",
 	}
+
+	// An instance that starts while the voter is down does not become ready beside it.
 	added, err := coord.Open(ctx, cfg)
 	check(t, err)
-	if added.DeployErr() == nil {
-		t.Error("DeployErr of a new instance = nil, want an error")
-	}
-	err = added.Ready(ctx)
-	polltest.Until(t, "the instance has saved the voter", pollInterval, waitTimeout, func() bool {
-		state, _ := os.ReadFile(w.path("added/instance.json")) // the next poll retries
-		return strings.Contains(string(state), voterAddr)
+	old := w.startOldInstance(programs.fleet, "host", voterAddr)
+	polltest.UntilNoError(t, "the instance reports the old release", pollInterval, waitTimeout, func() error {
+		if err := added.DeployErr(); !errors.Is(err, agent.ErrOldRelease) {
+			return fmt.Errorf("DeployErr = %v, want ErrOldRelease", err)
+		}
+		return nil
 	})
 	check(t, added.Close())
-	if !errors.Is(err, coord.ErrOldCluster) {
-		t.Fatalf("Ready of a new instance = %v, want ErrOldCluster", err)
-	}
-	w.expectRemedies(err.Error())
 
 	w.expectUnchanged("added", func() {
 		added, err := coord.Open(ctx, cfg)
@@ -358,8 +344,9 @@ func TestRollingUpgradeOfFleetIsRefusedButFullRestartRaisesLevel(t *testing.T) {
 			check(t, added.Close())
 		}
 		if !errors.Is(err, coord.ErrOldCluster) {
-			t.Fatalf("Open of an instance that knows the voter = %v, want ErrOldCluster", err)
+			t.Fatalf("Open beside the voter = %v, want ErrOldCluster", err)
 		}
+		w.expectRemedies(err.Error())
 	})
 
 	w.stop(old)

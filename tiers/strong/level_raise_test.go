@@ -1,10 +1,9 @@
 package strong
 
 import (
-	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,26 +13,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// bootstrapWithCheck starts a cluster of three members below OldestLevel, and returns the one that
-// Raft elects.
-func bootstrapWithCheck(t *testing.T, check func() (bool, error)) (*cluster, *member) {
-	c := tunedCluster(t, 3, func(cfg *Config) {
-		cfg.CheckRaise = func(_ context.Context, voters map[string]string) (bool, error) {
-			if len(voters) != 2 || voters[cfg.Name] != "" {
-				t.Errorf("CheckRaise at %s received %v, want the other two voters", cfg.Name, voters)
-			}
-			return check()
-		}
-	})
-	var servers []Server
-	for _, m := range c.members {
-		servers = append(servers, Server{Name: m.name, Address: m.tier.cfg.Advertise, Voter: true})
-	}
-	first := c.members[0]
-	if err := first.tier.Bootstrap(servers); err != nil {
+// electBelowOldestLevel starts a cluster of three members, and returns the leader that Raft elects.
+// That leader starts its term, and so raises the feature level, only after a call of startTerm.
+func electBelowOldestLevel(t *testing.T) (c *cluster, leader *member, startTerm func()) {
+	c = tunedCluster(t, 3, nil)
+	leader = c.members[0]
+	synctest.Wait()
+	gained := leader.tier.lead.gained // terms.run keeps waiting on this channel
+	leader.tier.lead.gained = make(chan bool, 1)
+
+	if err := leader.tier.Bootstrap(c.voters()); err != nil {
 		t.Fatal(err)
 	}
-	return c, first
+	until(t, "Raft elects a leader", time.Minute, leader.tier.isLeader)
+	return c, leader, func() { gained <- true }
 }
 
 // commandsIn counts the entries in a member's log that the tree applies.
@@ -48,11 +41,9 @@ func commandsIn(t *testing.T, m *member) (n int) {
 	return n
 }
 
-func TestLeaderProposesNothingUntilRaiseIsAllowed(t *testing.T) {
+func TestLeaderProposesNothingBeforeRaise(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		var allowed atomic.Bool
-		c, first := bootstrapWithCheck(t, func() (bool, error) { return allowed.Load(), nil })
-		until(t, "Raft elects a leader", time.Minute, first.tier.isLeader)
+		c, first, startTerm := electBelowOldestLevel(t)
 		if err := first.tier.SetSettings([]byte("early"), nil); err == nil {
 			t.Error("SetSettings before the raise succeeded, want an error")
 		}
@@ -60,7 +51,7 @@ func TestLeaderProposesNothingUntilRaiseIsAllowed(t *testing.T) {
 			t.Errorf("the log has %d commands before the raise, want none", n)
 		}
 
-		allowed.Store(true)
+		startTerm()
 		c.ready(first)
 		first.do(t, 0, create("/after", "", tiers.Persistent))
 		if got := first.tier.Level(); got != OldestLevel {
@@ -71,8 +62,7 @@ func TestLeaderProposesNothingUntilRaiseIsAllowed(t *testing.T) {
 
 func TestMemberForwardsNoWriteBelowOldestLevel(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c, leader := bootstrapWithCheck(t, func() (bool, error) { return false, nil })
-		until(t, "Raft elects a leader", time.Minute, leader.tier.isLeader)
+		c, leader, _ := electBelowOldestLevel(t)
 
 		// Act as a leader of an earlier release, which registers members without a raise.
 		follower := c.members[1]
@@ -97,19 +87,6 @@ func TestMemberForwardsNoWriteBelowOldestLevel(t *testing.T) {
 		_, err := tiers.Do(t.Context(), follower.tier, txn)
 		if !errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome) {
 			t.Errorf("write at feature level 0 = %v, want ErrUnavailable without being sent", err)
-		}
-	})
-}
-
-func TestLeaderHaltsIfRaiseIsRefused(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		errRefused := errors.New("refused")
-		_, first := bootstrapWithCheck(t, func() (bool, error) { return false, errRefused })
-		until(t, "the leader halts", time.Minute, func() bool {
-			return errors.Is(first.tier.DiskErr(), errRefused) && !first.tier.isLeader()
-		})
-		if n := commandsIn(t, first); n > 0 {
-			t.Errorf("the log has %d commands, want none", n)
 		}
 	})
 }

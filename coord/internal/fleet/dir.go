@@ -64,9 +64,6 @@ type State struct {
 	// Founders lists the first voters of a new cluster if this instance is one of them. It is
 	// cleared once the instance knows the cluster's ID.
 	Founders []Founder `json:"founders,omitempty"`
-	// LevelChecked is set once a leader has passed exchange.checkLeader, so that later starts do not
-	// wait for the members.
-	LevelChecked bool `json:"level_checked,omitempty"`
 }
 
 // OpenDir creates or reads the directory, and locks it. A new instance gets a random name that

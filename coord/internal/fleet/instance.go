@@ -46,10 +46,6 @@ type Instance struct {
 	awaitsSpace atomic.Bool
 	wasMissing  atomic.Bool // problem has last found a file missing
 
-	levelMu    sync.Mutex // guards valid and invalidate; see Valid
-	valid      context.Context
-	invalidate context.CancelCauseFunc
-
 	running     context.Context // canceled by Stop
 	stop        context.CancelFunc
 	work        sync.WaitGroup
@@ -84,7 +80,6 @@ func NewInstance(c Config) *Instance {
 		seeds: newSeedResolver(&c), assignments: make(chan assignment, 1),
 	}
 	i.running, i.stop = context.WithCancel(context.Background())
-	i.valid, i.invalidate = context.WithCancelCause(context.Background())
 	i.peers = newExchange(i)
 	return i
 }
@@ -94,10 +89,10 @@ func NewInstance(c Config) *Instance {
 // If the member cannot start on a full disk, the instance listens too, and retries after Start. It
 // keeps its vote and its data meanwhile, because the cluster may still need them.
 func (i *Instance) Open(ctx context.Context) error {
+	if err := i.checkReleases(ctx); err != nil {
+		return err
+	}
 	if !i.dir.State().Votes {
-		if err := i.checkSavedMembers(ctx); err != nil {
-			return err
-		}
 		return i.listen()
 	}
 	err := i.restartMember(ctx)
@@ -227,8 +222,6 @@ func (i *Instance) problem() string {
 	switch {
 	case v != nil:
 		return v.member.Problem()
-	case i.Valid().Err() != nil:
-		return membership.ErrOldCluster.Error()
 	case last != "" && time.Since(stopped) < problemMemory:
 		return last
 	}
@@ -281,7 +274,7 @@ func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
 		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
-		HandoverPending: i.HandoverPending, Files: &i.dir.files, Refuse: i.refuse,
+		HandoverPending: i.HandoverPending, Files: &i.dir.files,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)

@@ -13,97 +13,59 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// This release serves only at strong.OldestLevel or above, and its first leader raises a lower
-// cluster. That is irreversible, and halts the members that lack the level, so it must not happen
-// in the middle of a rolling upgrade. Three checks prevent it:
-//
-//   - A member greets its peers before it modifies its directory: Greeter.Preflight.
-//   - A leader greets the voters before the raise, because they may have started after that check:
-//     Greeter.CheckVoters.
-//   - An instance with Role Auto but no vote greets the members, because a deployment would
-//     otherwise stop the voters and leave no instance that can replace them: CheckMembers.
-//
-// After a full restart, no member runs an earlier release, so all three pass.
+// This release cannot run beside a member of release 0.11.0 or earlier. It lacks some of their
+// methods, and its first leader raises the cluster to strong.OldestLevel, which is irreversible and
+// halts the members that lack that level. Each member and each instance with Role Auto therefore
+// greets its Join and saved addresses when it starts, and refuses to start if such a member
+// responds. Silence refuses nothing, so that a cluster of any release opens after a full restart.
 
-// ErrOldCluster indicates that members of an earlier release run a cluster below
-// strong.OldestLevel.
-var ErrOldCluster = errors.New("the cluster's feature level is too low for a rolling upgrade")
+// ErrOldCluster indicates that another member runs release 0.11.0 or earlier.
+var ErrOldCluster = errors.New("the cluster is too old for a rolling upgrade")
 
 // OldClusterError returns ErrOldCluster with its cause and both remedies.
 func OldClusterError(cause string) error {
-	return fmt.Errorf(`%w: %s, and this release needs level %d: either run 0.11.0 on all members and then "strata upgrade --yes", or stop all members before you start any with this release`,
-		ErrOldCluster, cause, strong.OldestLevel)
+	return fmt.Errorf("%w: %s: either upgrade one release at a time until all members run 0.12.0, or stop all members before you start any with this release",
+		ErrOldCluster, cause)
 }
 
-// checkReleases returns ErrOldCluster if a greeting is from an earlier release, unless any of them
-// shows that the cluster needs no raise. The greetings are keyed by address.
-func checkReleases(greetings map[string]Greeting) error {
-	var err error
+// checkReleases returns ErrOldCluster if a greeting is from release 0.11.0 or earlier, unless its
+// sender is known to belong to another cluster. The greetings are keyed by address, and cluster is
+// "" if the caller belongs to none yet.
+func checkReleases(greetings map[string]Greeting, cluster string) error {
 	for _, addr := range slices.Sorted(maps.Keys(greetings)) {
-		switch x := greetings[addr]; {
-		case x.release.Level >= strong.OldestLevel:
-			return nil
-		case x.release.Oldest < strong.OldestLevel && err == nil:
-			err = OldClusterError(fmt.Sprintf("member %s at %s runs version %s at feature level %d",
-				x.Name, addr, x.release.VersionString(), x.release.Level))
+		x := greetings[addr]
+		isStranger := cluster != "" && x.Cluster != "" && x.Cluster != cluster
+		if x.release.Oldest == 0 && !isStranger {
+			return OldClusterError(fmt.Sprintf("member %s at %s runs version %s",
+				x.Name, addr, x.release.VersionString()))
 		}
-	}
-	return err
-}
-
-// keepMembers deletes the greetings whose senders do not know the level of the given cluster,
-// because they are empty or belong to another. If cluster is "", any cluster matches.
-func keepMembers(greetings map[string]Greeting, cluster string) {
-	maps.DeleteFunc(greetings, func(_ string, x Greeting) bool {
-		return x.Fresh || x.Cluster == "" || cluster != "" && x.Cluster != cluster
-	})
-}
-
-// checkRollingUpgrade applies checkReleases to the responses of the Join addresses, and to the
-// members that the data directory lists.
-func (g *Greeter) checkRollingUpgrade(ctx context.Context, joined map[string]Greeting) error {
-	dir := g.affiliation.dir
-	if dir.Meta().Level >= strong.OldestLevel {
-		return nil
-	}
-	saved := slices.DeleteFunc(eventual.SavedAddresses(filepath.Join(dir.Path(), "eventual")),
-		func(addr string) bool { return slices.Contains(g.joinAddrs, addr) })
-	greetings := g.greetAll(ctx, saved, g.introduction())
-	maps.Copy(greetings, joined)
-	keepMembers(greetings, g.affiliation.ClusterID())
-	if err := checkReleases(greetings); err != nil {
-		return fmt.Errorf("coord: %w; %s was not modified", err, dir.Path())
 	}
 	return nil
 }
 
-// CheckVoters implements strong.Config.CheckRaise. It needs the responses of a quorum, so that a
-// failed greeting cannot hide all voters of an earlier release that have elected this member.
-func (g *Greeter) CheckVoters(ctx context.Context, voters map[string]string) (bool, error) {
-	greetings := g.greetAll(ctx, slices.Collect(maps.Values(voters)), g.introduction())
-	return checkVoters(voters, greetings, g.affiliation.ClusterID())
-}
-
-// checkVoters decides CheckVoters from the responses. The first leader has no cluster ID yet.
-func checkVoters(
-	voters map[string]string, greetings map[string]Greeting, cluster string,
-) (bool, error) {
-	maps.DeleteFunc(greetings, func(addr string, x Greeting) bool {
-		return voters[x.Name] != addr || cluster != "" && x.Cluster != "" && x.Cluster != cluster
-	})
-	if err := checkReleases(greetings); err != nil {
-		return false, err
+// greetAtStart greets the Join addresses, and returns their responses. It applies checkReleases to
+// them, and to the members that the data directory lists.
+func (g *Greeter) greetAtStart(ctx context.Context, me Greeting) (map[string]Greeting, error) {
+	dir := g.affiliation.dir
+	// The old releases lack the higher levels, so such a restart need not wait for saved addresses.
+	if dir.Meta().Level > strong.OldestLevel {
+		return g.greetAll(ctx, g.joinAddrs, me), nil
 	}
-	return 2*(len(greetings)+1) > len(voters)+1, nil
+	saved := slices.DeleteFunc(eventual.SavedAddresses(filepath.Join(dir.Path(), "eventual")),
+		func(addr string) bool { return slices.Contains(g.joinAddrs, addr) })
+	greetings := g.greetAll(ctx, slices.Concat(g.joinAddrs, saved), me)
+	if err := checkReleases(greetings, g.affiliation.ClusterID()); err != nil {
+		return nil, fmt.Errorf("coord: %w; %s was not modified", err, dir.Path())
+	}
+	for _, addr := range saved {
+		delete(greetings, addr)
+	}
+	return greetings, nil
 }
 
-// CheckMembers greets addrs on behalf of a process that runs no member, and returns ErrOldCluster
-// if that process must not join their cluster. It reports whether any member of the cluster has
-// responded. If cluster is "", any cluster matches.
+// CheckMembers greets addrs on behalf of a process that runs no member, and applies checkReleases.
 func CheckMembers(
 	ctx context.Context, dialer *peernet.Port, self, cluster string, addrs []string,
-) (responded bool, err error) {
-	greetings := greetAll(ctx, dialer, addrs, outsider(self))
-	keepMembers(greetings, cluster)
-	return len(greetings) > 0, checkReleases(greetings)
+) error {
+	return checkReleases(greetAll(ctx, dialer, addrs, outsider(self)), cluster)
 }
