@@ -65,7 +65,7 @@ func TestMemberWithoutQuorumServesStateSavedByEarlierReleases(t *testing.T) {
 var clientAddressPattern = regexp.MustCompile(`(?m)^server\..*;.+`)
 
 // checkSafeDefaults checks that the members hide their unconfigured client addresses, whichever
-// release has created the cluster. They must also keep a stored safe_defaults, which 0.11.0 reads.
+// release has created the cluster. They must also keep a stored safe_defaults, as imports have it.
 func (w *workspace) checkSafeDefaults(when string, members []*launch.Server) {
 	for _, member := range members {
 		config := zktest.Connect(w.t, member.ZK).Must(zktest.Get("/zookeeper/config"))[0].Buffer()

@@ -21,8 +21,8 @@ type Stored struct {
 
 	Migration  migration.State `json:"migration,omitzero"`
 	EvenVoters *bool           `json:"even_voters,omitempty"`
-	// SafeDefaults must be set. Without it, members of release 0.11.0 would show their clients
-	// other addresses than this release does.
+	// SafeDefaults has no effect, but must be set. The snapshot of an import contains these
+	// settings, and must be identical at all servers, including those that run release 0.12.0.
 	SafeDefaults bool `json:"safe_defaults,omitempty"`
 }
 

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// aliveFile records in its modification time when the member last ran. Its content is ignored:
-// releases up to 0.11.0 stored session IDs there, and also accept an empty file.
+// aliveFile records in its modification time when the member last ran. Its content is ignored,
+// because releases up to 0.11.0 stored session IDs there.
 const aliveFile = "alive"
 
 // AliveInterval is how often a running member calls RecordAlive.

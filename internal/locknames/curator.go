@@ -41,8 +41,8 @@ const (
 //	_c_<32 hex digits>-lock-     go-zookeeper
 //	<32 hex digits>__lock__      kazoo, and Strata by default
 //
-// Up to release 0.11.0, Strata used version 4 too. Admit recognizes those requests by
-// tiers.Implicit, but their znodes pass for Curator's.
+// The logs and snapshots of releases up to 0.11.0 have requests of Strata with version 4 too. Admit
+// recognizes those requests by tiers.Implicit, but their znodes pass for Curator's.
 //
 // The counts depend only on the set of names, so every replica has the same ones, whether it was
 // built from the log or from a snapshot. The rule decides the results of log entries, and can

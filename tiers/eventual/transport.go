@@ -138,7 +138,7 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 		return nil, 0, fmt.Errorf("advertised address %q: %w", t.gossiped, err)
 	}
 	// memberlist compares addresses as bytes, so an IPv4 address keeps the length that it has in
-	// release 0.11.0. Otherwise an upgraded member would conflict with its previous run.
+	// release 0.12.0. Otherwise an upgraded member would conflict with its previous run.
 	ip := net.IP(addr.Addr().AsSlice())
 	if !t.resolved {
 		ip = ip.To16()

@@ -2,7 +2,7 @@ package strong
 
 import "testing"
 
-// Release 0.11.0 identifies the RPC methods by these numbers.
+// Release 0.12.0 identifies the RPC methods by these numbers.
 func TestMethodNumbersAreStable(t *testing.T) {
 	for want, method := range []byte{
 		1: methodForward, methodReadIndex, methodTerm, methodHeartbeats, methodLastSeen,

@@ -24,7 +24,7 @@ type offer struct {
 	// Told holds only the settings that the operator configured explicitly on the member, without
 	// defaults.
 	Told Settings `json:"told"`
-	// Named is AgreementConfig.Named. Release 0.11.0 ignores it, and so lets its own routes prevail.
+	// Named is AgreementConfig.Named.
 	Named []Route `json:"named,omitempty"`
 	// EvenVoters is the result of Agreement.EvenVoters.
 	EvenVoters bool `json:"even_voters,omitempty"`

@@ -9,10 +9,10 @@ import "cmp"
 //   - The founding leader commits it, and so does each leader whose BootstrapExpect is above 1.
 //   - An odd BootstrapExpect replaces an even value only while the number of voters is odd, because
 //     the flag is often left over from a smaller cluster.
-//   - Release 0.11.0 drops it from its commits. A member therefore keeps the last value that it has
-//     seen, and any other leader commits that again.
-//   - A cluster of 0.11.0 has no value until such a leader is elected. Meanwhile, members learn of an
-//     even BootstrapExpect from each other's offers.
+//   - The log entries that a leader of release 0.11.0 has stored lack it. A member therefore keeps
+//     the last value that it has seen, and any other leader commits that again.
+//   - A cluster that such a release has created has no value until a leader commits one. Meanwhile,
+//     members learn of an even BootstrapExpect from each other's offers.
 
 // ownEvenVoters returns the Settings.EvenVoters that this member's configuration implies, or nil.
 func (a *Agreement) ownEvenVoters() *bool {

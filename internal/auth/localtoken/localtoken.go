@@ -42,7 +42,7 @@ const (
 	// A token has the form "strata-local/ADDRESS/SECRET".
 	prefix = "strata-local/"
 	// networkPrefix starts the secret of a token after AllowNetwork. As a part of the secret, it is
-	// kept by copies, and ignored by the commands of 0.11.0.
+	// kept by copies.
 	networkPrefix = "network-"
 	// peerFilePrefix starts the file name of a peer port's token. Like those of other tokens, it
 	// starts with "admin-".

@@ -11,7 +11,7 @@ import (
 
 // RequiredFile is an empty file in a data directory. By default, a process whose directory has this
 // file requires a credential from local users. The admin API thus stays closed if its settings move
-// from a zoo.cfg to flags, and after a downgrade to 0.11.0, which otherwise trusts local users.
+// from a zoo.cfg to flags, or if an agent that has cached protected data starts without --tls-dir.
 const RequiredFile = "local-token-required"
 
 // IsRequired reports whether dir has a RequiredFile.

@@ -18,7 +18,7 @@ type historyMeter struct {
 	tiers.Tier
 	longest, fresh int
 
-	ignoresBound bool          // as a member of release 0.11 does
+	ignoresBound bool          // as a custom tier may
 	replica      *memtier.Tier // if not nil, serves the reads that accept stale state
 }
 

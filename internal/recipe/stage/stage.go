@@ -214,8 +214,8 @@ func Point(release, host string) float64 {
 type Report struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Addrs  []string          `json:"addrs,omitempty"` // the host's unique IP addresses
-	// Heartbeats is always set. It is sent only because a controller of release 0.11.0 would
-	// otherwise pause the rollout.
+	// Heartbeats is always set. By its absence, the state machine recognizes the reports that
+	// release 0.2.0 has stored, which reserve no host name; see package control.
 	Heartbeats bool `json:"heartbeats,omitempty"`
 }
 
