@@ -109,6 +109,7 @@ func TestEveryPrintedSettingIsReadBackUnchanged(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"serve", "agent"} {
 		all := untested(newCommand(name).flags)
+		delete(all, trustHashesFlag) // accepted only with its default, and never printed
 		left := maps.Clone(all)
 		delete(left, "services") // has no flag; see TestPrintedServicesAreReadBackUnchanged
 		if platform.Windows {
