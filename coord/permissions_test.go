@@ -174,7 +174,8 @@ func (c *aclFixture) zkClient(tier tiers.Tier, s tiers.Sessions, user aclUser) s
 		if multi != nil {
 			_, err = conn.Multi(multi...)
 		}
-		if errors.Is(err, zk.ErrNoAuth) {
+		// For any other client than a super user, Strata's own znodes are missing.
+		if errors.Is(err, zk.ErrNoAuth) || errors.Is(err, zk.ErrNoNode) && user != asOperator {
 			return tiers.ErrNoAuth
 		}
 		return err
@@ -268,7 +269,7 @@ func TestMembersEnforceDocumentedPermissions(t *testing.T) {
 				}
 				for _, row := range permissionRows(name, c.protect(name)) {
 					var want error
-					if effective < row.minUser {
+					if effective < row.minUser || strings.HasPrefix(via.name, "zk") && user != asOperator {
 						want = tiers.ErrNoAuth
 					}
 					err := via.submit(row.ops...)

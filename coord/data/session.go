@@ -3,9 +3,7 @@ package data
 import (
 	"context"
 	"errors"
-	"fmt"
 
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -13,17 +11,18 @@ import (
 // sessionTree is a Tree that is a session, or embeds one.
 type sessionTree interface {
 	ID() tiers.SessionID
+	Context() context.Context
 }
 
 var _ sessionTree = (*session.Session)(nil)
 
 // writerOf returns the tier through which the writes to t are sent.
 //
-// It does not consult a session's context. Close cancels that before it waits for the holders of
-// locks, which may still have to write their results.
+// The cancellation of a session's context stops no write. Close cancels it before it waits for the
+// holders of locks, which may still have to write their results.
 func writerOf(t Tree) tiers.Tier {
 	if s, ok := t.(sessionTree); ok {
-		return &sessionTier{t.Tier(), s.ID()}
+		return &sessionTier{t.Tier(), s.ID(), s.Context()}
 	}
 	return t.Tier()
 }
@@ -31,12 +30,11 @@ func writerOf(t Tree) tiers.Tier {
 // sessionTier submits every transaction in one session.
 type sessionTier struct {
 	tiers.Tier
-	id tiers.SessionID
+	id    tiers.SessionID
+	alive context.Context // the session's context
 }
 
 var _ tiers.PartsReader = (*sessionTier)(nil)
-
-var errSessionEnded = fmt.Errorf("%w: open a new session", tiers.ErrSessionExpired)
 
 func (t *sessionTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	txn.Session, txn.SessionGuard = t.id, true
@@ -45,9 +43,9 @@ func (t *sessionTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 	in := t.Tier.Submit(ctx, txn)
 	out := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
-		// A session whose lease has run out is reported as moved, because its holder gave it up.
-		if retry.SessionLost(err) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-			r.Results, err = nil, errSessionEnded
+		moved := errors.Is(err, tiers.ErrSessionMoved) && !errors.Is(err, tiers.ErrUnknownOutcome)
+		if moved && t.alive.Err() != nil {
+			r.Results, err = nil, abandonedError{err}
 		}
 		out.Complete(r, err)
 	})
@@ -56,3 +54,10 @@ func (t *sessionTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 
 // ReadsParts implements tiers.PartsReader.
 func (t *sessionTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
+
+// abandonedError replaces tiers.ErrSessionMoved, with which tiers reject a session that its holder
+// has given up, as it does when the lease runs out. To the application, that session has expired.
+type abandonedError struct{ moved error }
+
+func (e abandonedError) Error() string   { return tiers.ErrSessionExpired.Error() }
+func (e abandonedError) Unwrap() []error { return []error{tiers.ErrSessionExpired, e.moved} }
