@@ -13,8 +13,7 @@ exclude_docs: |
   !/bench/*.md
   !/bench/results.svg
   !/coord/**/openapi.yaml
-  !/internal/recipe/**/openapi.yaml
-  !/server/**/openapi.yaml
+  !/internal/**/openapi.yaml
   # the theme's own files
   !/assets/**
   !/search/**

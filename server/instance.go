@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -101,16 +102,16 @@ func (v *memberBackend) memberList(
 
 // userIdentities returns the ACL identities that the caller of r has at a member.
 func (a *adminAuth) userIdentities(r *http.Request) []tiers.Identity {
-	if !admin.SignedIn(r) {
+	caller := httpapi.CallerOf(r)
+	if !caller.SignedIn {
 		return nil
 	}
-	name := admin.UserOf(r)
 	for _, u := range a.currentUsers() {
-		if u.Name == name {
+		if u.Name == caller.Name {
 			return a.identitiesOf(u)
 		}
 	}
-	if name == "local-admin" { // the holder of admin.Access.LocalToken
+	if caller.Name == "local-admin" { // the holder of admin.Access.LocalToken
 		return a.identitiesOf(admin.User{Role: admin.Changes})
 	}
 	return nil

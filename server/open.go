@@ -13,11 +13,11 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/internal/traffic/tally"
-	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 )
 

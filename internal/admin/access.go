@@ -121,8 +121,7 @@ type Access struct {
 	// TrustedNetwork also accepts LocalToken from remote clients, even without TLS, while no users
 	// are defined. Connections to a container's published port are remote.
 	TrustedNetwork bool
-	// Identities returns the ACL identities of an authenticated user; see [IdentitiesOf]. If nil,
-	// users have none.
+	// Identities returns the ACL identities of an authenticated user. If nil, users have none.
 	Identities func(User) []tiers.Identity
 }
 

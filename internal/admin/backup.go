@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -45,7 +46,7 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
-	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr)
+	log := h.cfg.Logger.With("who", httpapi.CallerOf(r).Name, "from", r.RemoteAddr)
 	audited := audit.Context(r.Context(), true)
 	log.InfoContext(audited, "audit: backup download started")
 	logqueue.Flush(r.Context(), log)

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 )
@@ -279,7 +280,7 @@ func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
 
 func (h handler) status(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.report()
-	if !IsOperator(r) {
+	if !httpapi.CallerOf(r).Operator {
 		s.redact(time.Now())
 	}
 	if s.Members == nil {

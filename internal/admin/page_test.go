@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 )
 
 func TestConsoleIsServedToBrowsersWithStrictCSP(t *testing.T) {
@@ -59,7 +60,7 @@ func TestConsoleIsServedToBrowsersWithStrictCSP(t *testing.T) {
 func TestConsoleActionsAreAuthorizedAndAudited(t *testing.T) {
 	var log bytes.Buffer
 	echoUser := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := io.WriteString(w, "by "+admin.UserOf(r)); err != nil {
+		if _, err := io.WriteString(w, "by "+httpapi.CallerOf(r).Name); err != nil {
 			t.Error(err)
 		}
 	})

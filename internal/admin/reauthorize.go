@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -41,7 +42,7 @@ func (h handler) serveReauthorized(
 	gated := &gatedWriter{ResponseWriter: w, monitor: h.users, authorize: func() *refusal {
 		now, no := h.admit(r, need)
 		lost := func(id tiers.Identity) bool { return !slices.Contains(now.identities, id) }
-		if no == nil && slices.ContainsFunc(IdentitiesOf(r), lost) {
+		if no == nil && slices.ContainsFunc(httpapi.CallerOf(r).Identities, lost) {
 			return refuse(http.StatusForbidden,
 				"the permissions of user %s have changed during the request: repeat it", now.name)
 		}

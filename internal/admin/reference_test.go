@@ -271,7 +271,7 @@ func TestHTTPReference(t *testing.T) {
 	const file = "../../docs/reference/http-api.md"
 	w := newReferenceWriter(t)
 	w.writeEndpoints()
-	w.writeOpenAPI("Lock holders", "server/internal/httpapi/openapi.yaml")
+	w.writeOpenAPI("Lock holders", "internal/admin/httpapi/openapi.yaml")
 	w.writeOpenAPI("Configuration", "internal/recipe/confighttp/openapi.yaml")
 	w.writeOpenAPI("Service discovery", "coord/discovery/discoveryhttp/openapi.yaml")
 	for pattern := range w.undocumented {

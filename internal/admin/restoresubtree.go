@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -25,7 +26,7 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request, node Nod
 		return
 	}
 	// Log the start too, because a crash can leave the subtree partly restored.
-	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr,
+	log := h.cfg.Logger.With("who", httpapi.CallerOf(r).Name, "from", r.RemoteAddr,
 		"path", fmt.Sprintf("%.512s", options.Path), "dry_run", options.DryRun,
 		"overwrite", options.Overwrite)
 	audited := audit.Context(r.Context(), true)

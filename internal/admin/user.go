@@ -1,13 +1,11 @@
 package admin
 
 import (
-	"context"
 	"net/http"
 
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/tiers"
 )
-
-type callerKey struct{}
 
 // caller describes the client of an authorized request.
 type caller struct {
@@ -23,27 +21,10 @@ func (c caller) isOperator() bool {
 	return c.role.satisfies(BacksUp) || c.role == Reads && c.signedIn
 }
 
-func callerOf(r *http.Request) caller {
-	c, _ := r.Context().Value(callerKey{}).(caller)
-	return c
-}
-
+// withCaller returns a copy of r that describes c to its handler.
 func withCaller(r *http.Request, c caller) *http.Request {
-	return r.WithContext(context.WithValue(r.Context(), callerKey{}, c))
+	return httpapi.WithCaller(r, httpapi.Caller{
+		Name: c.name, Role: c.role.String(), SignedIn: c.signedIn, Operator: c.isOperator(),
+		Identities: c.identities,
+	})
 }
-
-// UserOf returns the name of the caller of a request that was passed to one of the handlers in
-// [Config]. It returns "" if the caller is unknown.
-func UserOf(r *http.Request) string { return callerOf(r).name }
-
-// SignedIn reports whether the caller authenticated with a token or a certificate, as opposed to
-// being admitted without credentials.
-func SignedIn(r *http.Request) bool { return callerOf(r).signedIn }
-
-// IdentitiesOf returns the ACL identities that Access.Identities has assigned to the caller. The
-// result is empty for a caller without credentials, and must not be modified.
-func IdentitiesOf(r *http.Request) []tiers.Identity { return callerOf(r).identities }
-
-// IsOperator reports whether the caller may see paths and session IDs regardless of ACLs, as in the
-// responses of /v1/traffic and /v1/sessions.
-func IsOperator(r *http.Request) bool { return callerOf(r).isOperator() }

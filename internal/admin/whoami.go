@@ -3,6 +3,7 @@ package admin
 import (
 	"net/http"
 
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
@@ -16,8 +17,8 @@ type AccessAnswer struct {
 }
 
 func (h handler) access(w http.ResponseWriter, r *http.Request) {
-	c := callerOf(r)
-	httpjson.WriteIndented(w, AccessAnswer{User: c.name, Role: c.role.String(), SignedIn: c.signedIn})
+	c := httpapi.CallerOf(r)
+	httpjson.WriteIndented(w, AccessAnswer{User: c.Name, Role: c.Role, SignedIn: c.SignedIn})
 }
 
 // Security is the response of /v1/security. Fields may be added.

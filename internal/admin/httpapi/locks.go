@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -169,7 +168,7 @@ func (l *Locks) search(r *http.Request, q lockQuery) (api.LockList, error) {
 	} else if ok {
 		return reply.List, nil
 	}
-	all, err := l.cachedSurvey(r.Context(), find, admin.IdentitiesOf(r), q.Like)
+	all, err := l.cachedSurvey(r.Context(), find, identitiesOf(r), q.Like)
 	if find.within != nil && q.subtree() != "/" {
 		all.note = "" // the agent has searched the whole subtree
 	}

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/traffic/advice"
 	"github.com/strata-coord/strata/internal/traffic/book"
@@ -188,7 +187,7 @@ func askMembers[A, R any](
 	observe time.Duration,
 ) (clusterquery.Result[R], error) {
 	result, err := clusterquery.Ask(r.Context(), queries, kind,
-		clusterquery.Query[A]{Args: args, Caller: admin.IdentitiesOf(r), Observe: observe})
+		clusterquery.Query[A]{Args: args, Caller: identitiesOf(r), Observe: observe})
 	if err == nil && len(result.Replies) == 0 {
 		err = fmt.Errorf("query the members for %s: %w: %s", kind, tiers.ErrUnavailable,
 			strings.Join(result.Coverage.Lines(), " "))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
@@ -37,8 +36,8 @@ type Services struct {
 // Start begins to serve HTTP service discovery with c, after overwriting c.Caller and c.Operator.
 // It restores the stored registrations of callers without identities, and those of the given users.
 func (s *Services) Start(c discoveryhttp.Config, users [][]tiers.Identity) error {
-	c.Caller = func(r *http.Request) string { return callerOf(r).ID }
-	c.Operator = admin.IdentitiesOf
+	c.Caller = func(r *http.Request) string { return authorOf(r).ID }
+	c.Operator = identitiesOf
 	s.mu.Lock()
 	s.cfg, s.handlers = c, make(map[string]*discoveryhttp.Handler)
 	s.mu.Unlock()
@@ -99,7 +98,7 @@ func (n identifiedNode) NewSession(ctx context.Context, timeout time.Duration) (
 
 // ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
 func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ids := admin.IdentitiesOf(r)
+	ids := identitiesOf(r)
 	if strings.HasSuffix(r.Pattern, "/drain") {
 		// During a partition, an operator drains the last known instances that applications see.
 		// The request gets its identities from Config.Operator.

@@ -87,7 +87,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	as := apptier.View{Tree: tiers.As(t.Tier(), callerOf(r))} // the history shows this author
+	as := apptier.View{Tree: tiers.As(t.Tier(), authorOf(r))} // the history shows this author
 	conditions, err := deleteIfUnchanged(r.Context(), as, path, &stat)
 	if errors.Is(err, tiers.ErrNotEmpty) && below {
 		if !t.Tier().Contract(path).Multi { // only a transaction can repeat the conditions

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
@@ -36,7 +35,7 @@ const maxConfigHandlers = 4096
 // one handler.
 func (b *configBackend) handlerFor(r *http.Request) *confighttp.Handler {
 	var key []byte // unlike permissionKey, it distinguishes super users, whom the history names
-	for _, id := range admin.IdentitiesOf(r) {
+	for _, id := range identitiesOf(r) {
 		key = fmt.Appendf(key, "%q%q", id.Scheme, id.ID)
 	}
 	b.mu.Lock()
@@ -80,7 +79,7 @@ func (c *Config) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // authorTags returns the tags under which the version history records the changes that r makes.
 func authorTags(r *http.Request) []tiers.Identity {
-	who := []tiers.Identity{callerOf(r)}
+	who := []tiers.Identity{authorOf(r)}
 	if tag := traffic.CallerOf(r.Context()).Tag; tag != "" {
 		who = append(who, tiers.Tag(tag))
 	}

@@ -1,25 +1,23 @@
-package httpapi
+package admin_test
 
 import (
-	"context"
-	"errors"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"io"
 	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
-	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/agent/agentserver"
-	"github.com/strata-coord/strata/internal/recipe/throttle"
-	"github.com/strata-coord/strata/internal/traffic/gate"
-	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -73,9 +71,8 @@ var endpointPolicies = map[string]string{
 }
 
 func TestEveryEndpointFollowsItsRateLimitPolicy(t *testing.T) {
-	var c Limits
-	c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
-	c.held = nil // reject throttled requests instead of delaying them
+	var c httpapi.Limits
+	c.Init(httpapi.NewTraffic(0, slog.New(slog.DiscardHandler)), 0, slog.New(slog.DiscardHandler))
 	h, err := admin.Handler(admin.Config{Public: c.Throttle,
 		Status: func() admin.Status { return admin.Status{} }})
 	if err != nil {
@@ -113,69 +110,62 @@ func TestEveryEndpointFollowsItsRateLimitPolicy(t *testing.T) {
 	}
 }
 
-// These are the reasons why a method of the Go API is exempt from rate limits.
-const (
-	exemptSession = "clients must be able to reconnect, renew and close sessions"
-	exemptWatch   = "a new lock holder adds a watch while other clients wait for the lock"
-	exemptZK      = "only ZooKeeper listeners call it, and they apply the limits themselves"
-	exemptLocal   = "it uses only local memory"
-)
-
-// methodPolicies has the policy of each method of the Go API, and a sample call for those that are
-// limited.
-var methodPolicies = map[string]struct {
-	policy string
-	call   func(context.Context, tiers.Tier) error
-}{
-	"Read": {limited, func(ctx context.Context, t tiers.Tier) error {
-		_, err := t.Read(ctx, tiers.Query{Path: "/", Waits: true, Want: tiers.WantNothing,
-			Fresh: true})
-		return err
-	}},
-	"Submit": {limited, func(ctx context.Context, t tiers.Tier) error {
-		_, err := t.Submit(ctx, tiers.Txn{Waits: true, Ops: []tiers.Op{{Kind: tiers.OpCheck,
-			Path: "/", Version: tiers.AnyVersion}}}).Wait(ctx)
-		return err
-	}},
-	"Follow": {policy: exemptZK}, "AddWatch": {policy: exemptWatch}, "Unwatch": {policy: exemptLocal},
-	"HasWatch": {policy: exemptLocal}, "Contract": {policy: exemptLocal}, "Touch": {policy: exemptSession},
-	// Session methods:
-	"Open": {limited, func(_ context.Context, t tiers.Tier) error {
-		_, err := t.(agentserver.Throttler).Enter()
-		return err
-	}},
-	"Attach": {policy: exemptSession}, "Detach": {policy: exemptSession},
-	"Close": {policy: exemptSession}, "SafeUntil": {policy: exemptLocal},
-}
-
-func TestEveryGoMethodFollowsItsRateLimitPolicy(t *testing.T) {
-	tree := memtier.New(memtier.Options{})
-	defer tree.Close()
-	g := new(gate.Gate)
-	if err := g.Set([]limits.Limit{{Client: "10.0.0.7", Rate: 0.001, Sessions: 1}}); err != nil {
-		t.Fatal(err)
-	}
-	held := throttle.Over(tree, g, netip.MustParseAddr("10.0.0.7"), "")
-	for _, name := range []string{"Read", "Open"} { // uses up the burst
-		if err := methodPolicies[name].call(t.Context(), held); err != nil {
-			t.Errorf("first %s = %v, want success", name, err)
+func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		var c httpapi.Limits
+		c.Init(httpapi.NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
+		h, err := admin.Handler(admin.Config{
+			Public: c.Throttle, Status: func() admin.Status { return admin.Status{} },
+			Locks: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = io.WriteString(w, "answered")
+			}),
+			Access: &admin.Access{Users: func() []admin.User {
+				return []admin.User{{Name: "ann", Role: admin.Reads, Token: "token of ann"},
+					{Name: "bob", Role: admin.Reads, Subject: "CN=bob,O=Example"}}
+			}},
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	for _, methods := range []reflect.Type{reflect.TypeFor[tiers.Tier](),
-		reflect.TypeFor[tiers.SafeSessions]()} {
-		for method := range methods.Methods() {
-			name := method.Name
-			method, known := methodPolicies[name]
-			if !known {
-				t.Errorf("%v.%s has no policy: add it to methodPolicies", methods, name)
+		name, err := asn1.Marshal(pkix.Name{CommonName: "bob",
+			Organization: []string{"Example"}}.ToRDNSequence())
+		if err != nil {
+			t.Fatal(err)
+		}
+		get := func(user string) {
+			r, w := httptest.NewRequest(http.MethodGet, "/v1/locks", nil), httptest.NewRecorder()
+			r.RemoteAddr, r.TLS = "10.0.0.7:4000", new(tls.ConnectionState)
+			if user == "ann" {
+				r.Header.Set("Authorization", "Bearer token of ann")
+			} else {
+				r.TLS.VerifiedChains = [][]*x509.Certificate{{{RawSubject: name}}}
 			}
-			if method.policy != limited {
-				continue
-			}
-			var limitErr *tiers.LimitedError
-			if err := method.call(t.Context(), held); !errors.As(err, &limitErr) {
-				t.Errorf("%s = %v, want a LimitedError", name, err)
+			if h.ServeHTTP(w, r); w.Code != http.StatusOK {
+				t.Errorf("GET as %s = %d %s, want 200", user, w.Code, w.Body)
 			}
 		}
-	}
+		for _, x := range []struct{ identity, held string }{{"user:ann", "ann"},
+			{"user:bob", "bob"}, {"x509:CN=bob,O=Example", "bob"}} {
+			if err := c.Gate.Set([]traffic.Limit{{Identity: x.identity, Rate: 5}}); err != nil {
+				t.Fatal(err)
+			}
+			for _, user := range []string{"ann", "bob"} {
+				begun := time.Now()
+				for range 11 {
+					get(user)
+				}
+				if took := time.Since(begun).Round(time.Second); took > 0 != (user == x.held) {
+					t.Errorf("limit for %s: %s waited %v, want only %s to wait",
+						x.identity, user, took, x.held)
+				}
+			}
+		}
+		for _, row := range c.Requests.Recorder.Report(time.Minute, 10).Identities {
+			if row.Name != "user:ann" && row.Name != "user:bob" || row.Requests != 33 ||
+				row.Held < 10 {
+				t.Errorf("traffic row = %+v, want ann or bob with 33 requests, at least 10 throttled",
+					row)
+			}
+		}
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/clusterquery"
@@ -39,7 +38,7 @@ func (s *Shards) list(r *http.Request, q shardQuery) (api.ShardGroups, error) {
 	} else if ok {
 		return reply.List, nil
 	}
-	list, err := s.listAtMember(r.Context(), admin.IdentitiesOf(r), q)
+	list, err := s.listAtMember(r.Context(), identitiesOf(r), q)
 	if errors.Is(err, errNotMember) {
 		return s.listAtAgent(r, q)
 	}

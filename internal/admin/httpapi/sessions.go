@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
@@ -65,7 +64,7 @@ func (s *Sessions) search(r *http.Request) (api.SessionList, error) {
 	if s.entry.Load() == nil {
 		return api.SessionList{}, errNoCluster
 	}
-	list, err := s.list(r.Context(), admin.IdentitiesOf(r), q)
+	list, err := s.list(r.Context(), identitiesOf(r), q)
 	if err == nil && list.Coverage.Scope != clusterquery.ScopeCluster {
 		err = errCannotList
 	}

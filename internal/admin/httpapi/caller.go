@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -25,14 +25,41 @@ const tagHeader = "Strata-Tag"
 // of traffic statistics.
 const lookHeader = "Strata-Look"
 
-// withCaller adds the client's address and identity to the context of r; see traffic.CallerOf.
-// Traffic statistics omit the cluster requests made with that context, because they count the HTTP
-// request itself.
-func withCaller(r *http.Request) *http.Request {
+// Caller describes the client of an authorized request. The zero value has no permissions.
+type Caller struct {
+	Name, Role string
+	// SignedIn is set if the caller has authenticated with a token or a certificate, as opposed to
+	// being admitted without credentials.
+	SignedIn bool
+	// Operator is set if the caller may see paths and session IDs regardless of ACLs.
+	Operator bool
+	// Identities are the caller's ACL identities, which must not be modified.
+	Identities []tiers.Identity
+}
+
+type callerKey struct{}
+
+// WithCaller returns a copy of r for which [CallerOf] returns c.
+func WithCaller(r *http.Request, c Caller) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), callerKey{}, c))
+}
+
+// CallerOf returns the client that sent r.
+func CallerOf(r *http.Request) Caller {
+	c, _ := r.Context().Value(callerKey{}).(Caller)
+	return c
+}
+
+func identitiesOf(r *http.Request) []tiers.Identity { return CallerOf(r).Identities }
+
+// withTrafficCaller adds the client's address and identity to the context of r; see
+// traffic.CallerOf. Traffic statistics omit the cluster requests made with that context, because
+// they count the HTTP request itself.
+func withTrafficCaller(r *http.Request) *http.Request {
 	from := traffic.Caller{Tag: r.Header.Get(tagHeader), Untold: true}
 	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // zero if unknown
-	if admin.SignedIn(r) {
-		from.Identities = append(from.Identities, "user:"+admin.UserOf(r))
+	if c := CallerOf(r); c.SignedIn {
+		from.Identities = append(from.Identities, "user:"+c.Name)
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 { // as for ZooKeeper clients
 		if id, err := identity.Certificate(r.TLS.VerifiedChains[0][0]); err == nil {
@@ -44,7 +71,7 @@ func withCaller(r *http.Request) *http.Request {
 
 // asCaller returns a view of t with the ACL identities of the client that sent r.
 func asCaller(r *http.Request, t tiers.Provider) tiers.Provider {
-	ids := admin.IdentitiesOf(r)
+	ids := identitiesOf(r)
 	if len(ids) == 0 {
 		return t
 	}
@@ -121,9 +148,9 @@ func (x *exchange) record(to traffic.Sink) {
 	to.Record(&r)
 }
 
-// callerOf returns the identity that the version history shows as the author of a change made by r.
-func callerOf(r *http.Request) tiers.Identity {
-	name := admin.UserOf(r)
+// authorOf returns the identity that the version history shows as the author of a change made by r.
+func authorOf(r *http.Request) tiers.Identity {
+	name := CallerOf(r).Name
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
 		name += "@" + host
 	}

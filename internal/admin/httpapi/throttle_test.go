@@ -1,10 +1,6 @@
 package httpapi
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/asn1"
 	"io"
 	"log/slog"
 	"net/http"
@@ -15,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -153,64 +148,4 @@ func TestThrottleAccountsForEachRequestOnce(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		var c Limits
-		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
-		h, err := admin.Handler(admin.Config{
-			Public: c.Throttle, Status: func() admin.Status { return admin.Status{} },
-			Locks: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				_, _ = io.WriteString(w, "answered")
-			}),
-			Access: &admin.Access{Users: func() []admin.User {
-				return []admin.User{{Name: "ann", Role: admin.Reads, Token: "token of ann"},
-					{Name: "bob", Role: admin.Reads, Subject: "CN=bob,O=Example"}}
-			}},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		name, err := asn1.Marshal(pkix.Name{CommonName: "bob",
-			Organization: []string{"Example"}}.ToRDNSequence())
-		if err != nil {
-			t.Fatal(err)
-		}
-		get := func(user string) {
-			r, w := httptest.NewRequest(http.MethodGet, "/v1/locks", nil), httptest.NewRecorder()
-			r.RemoteAddr, r.TLS = "10.0.0.7:4000", new(tls.ConnectionState)
-			if user == "ann" {
-				r.Header.Set("Authorization", "Bearer token of ann")
-			} else {
-				r.TLS.VerifiedChains = [][]*x509.Certificate{{{RawSubject: name}}}
-			}
-			if h.ServeHTTP(w, r); w.Code != http.StatusOK {
-				t.Errorf("GET as %s = %d %s, want 200", user, w.Code, w.Body)
-			}
-		}
-		for _, x := range []struct{ identity, held string }{{"user:ann", "ann"},
-			{"user:bob", "bob"}, {"x509:CN=bob,O=Example", "bob"}} {
-			if err := c.Gate.Set([]traffic.Limit{{Identity: x.identity, Rate: 5}}); err != nil {
-				t.Fatal(err)
-			}
-			for _, user := range []string{"ann", "bob"} {
-				begun := time.Now()
-				for range 11 {
-					get(user)
-				}
-				if took := time.Since(begun).Round(time.Second); took > 0 != (user == x.held) {
-					t.Errorf("limit for %s: %s waited %v, want only %s to wait",
-						x.identity, user, took, x.held)
-				}
-			}
-		}
-		for _, row := range c.Requests.Recorder.Report(time.Minute, 10).Identities {
-			if row.Name != "user:ann" && row.Name != "user:bob" || row.Requests != 33 ||
-				row.Held < 10 {
-				t.Errorf("traffic row = %+v, want ann or bob with 33 requests, at least 10 throttled",
-					row)
-			}
-		}
-	})
 }

@@ -30,7 +30,7 @@ const maxThrottleDelay = time.Second
 // idle, and appear in the statistics minutes late.
 func (c *Limits) Throttle(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r = withCaller(r)
+		r = withTrafficCaller(r)
 		x := &exchange{ResponseWriter: w, request: gateRequestOf(r),
 			from: traffic.CallerOf(r.Context()), waits: longpoll.Waits(r), code: http.StatusOK}
 		ticket, refusal := c.admit(r, x)

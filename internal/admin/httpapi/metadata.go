@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -21,7 +20,7 @@ func checkMetadataAccess(r *http.Request) error {
 		reserved = "/zookeeper"
 	}
 	// A deletion of these znodes is refused for every caller, with its own reason.
-	if !tiers.AtOrBelow(path, reserved) || admin.IsOperator(r) || r.Method == http.MethodDelete {
+	if !tiers.AtOrBelow(path, reserved) || CallerOf(r).Operator || r.Method == http.MethodDelete {
 		return nil
 	}
 	return fmt.Errorf("access %q: %w: Strata's own znodes need an operator's credential", path,
