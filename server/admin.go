@@ -142,7 +142,9 @@ func (s *Server) startAdmin(
 func (s *Server) adminConfig() admin.Config {
 	api := &s.api
 	c := admin.Config{
-		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
+		Status: s.status, Traffic: s.traffic, Command: s.command,
+		Live: s.liveErr, Reads: s.readErr,
+		Left:   func() { s.finish(coord.ErrLeft) }, // Close waits until the response has been sent
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), UploadBytes: s.admin.waiting.uploadBytes,
@@ -165,18 +167,10 @@ func (s *Server) adminConfig() admin.Config {
 		s.admin.metrics.Registerer = s.cfg.Registerer
 		c.Registerer = &s.admin.metrics
 	}
-	if a := s.agent; a != nil {
-		c.Self = admin.Status{Version: buildinfo.Read().Version, Role: admin.RoleAgent}
-		c.Ready, c.Reads = a.readyErr, a.readErr
-	}
-	if m := s.member; m != nil {
-		c.Self, c.Hangs, c.Disk = m.self, m.hangs, m.disk
-		c.Ready, c.Discovery, c.Quorum = m.readyErr, m.discoveryErr, m.quorumErr
-		c.Node = func() (admin.Node, error) { return m.opened() }
-		c.Members, c.Overview = m.members, m.askOverview
-		c.Left = func() { s.finish(coord.ErrLeft) } // Close waits until the response has been sent
-		c.DisableBackup, c.DisableRestore = s.cfg.Admin.DisableBackup, s.cfg.Admin.DisableRestore
-		clusterquery.Handle(api.queries, kindOverview, m.respondOverview)
+	if s.member != nil {
+		s.member.configure(&c)
+	} else {
+		s.agent.configure(&c)
 	}
 	return c
 }
@@ -310,6 +304,14 @@ func (s *Server) status() (status admin.Status) {
 		status.Connections, status.Outstanding = c.Connections, c.Outstanding
 	}
 	return status
+}
+
+// readErr implements /readyz?for=reads.
+func (s *Server) readErr() error {
+	if s.agent == nil {
+		return errors.New("a member has no cache")
+	}
+	return s.agent.readErr()
 }
 
 // traffic returns the counters of the client listener.

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/agent/agentconn"
@@ -37,6 +39,18 @@ type agentBackend struct {
 	openErr atomic.Pointer[error]     // the last error of agent.Open
 }
 
+// configure is like memberBackend.configure, for a server that never has a member.
+func (v *agentBackend) configure(c *admin.Config) {
+	c.Self = admin.Status{Version: buildinfo.Read().Version, Role: admin.RoleAgent}
+	c.Hangs = func() []coord.Hang { return nil }
+	c.Disk = func() *admin.Disk { return nil }
+	c.Ready, c.Quorum = v.readyErr, v.quorumErr
+	c.Discovery = func() error { return admin.ErrAgent }
+	c.Node = func() (admin.Node, error) { return nil, admin.ErrAgent }
+	c.Members = func(context.Context) ([]admin.MemberStatus, error) { return nil, admin.ErrAgent }
+	c.Overview = func(context.Context) (admin.Overview, error) { return admin.Overview{}, admin.ErrAgent }
+}
+
 // current returns the agent, or nil if it is not open yet.
 func (v *agentBackend) current() *agentNode { return v.node.Load() }
 
@@ -54,6 +68,14 @@ func (v *agentBackend) readyErr() error {
 		return *openErr
 	}
 	return fmt.Errorf("connecting to %s", cmp.Or(strings.Join(v.members, ","), "the cluster"))
+}
+
+// quorumErr implements /readyz?for=quorum.
+func (v *agentBackend) quorumErr() error {
+	if v.status().ReadOnly {
+		return errors.New("this member is not connected to a leader with a quorum")
+	}
+	return nil
 }
 
 // status returns the agent's status.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
 	"slices"
@@ -83,8 +84,15 @@ func statusCollector(t *testing.T, s admin.Status, disk *admin.Disk) prometheus.
 		{Listener: "zookeeper", Total: 1, First: make([]admin.ClientCertificate, 1)},
 	}
 	r := &trackingRegisterer{Registerer: prometheus.NewRegistry()}
-	_, err := admin.Handler(admin.Config{Registerer: r,
-		Status: func() admin.Status { return s }, Disk: func() *admin.Disk { return disk }})
+	_, err := admin.Handler(admin.Config{
+		Registerer: r,
+		Logger:     slog.New(slog.DiscardHandler),
+		Status:     func() admin.Status { return s },
+		Disk:       func() *admin.Disk { return disk },
+		Ready:      func() error { return nil },
+		Hangs:      func() []coord.Hang { return nil },
+		Traffic:    func() admin.Traffic { return admin.Traffic{} },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -153,7 +153,7 @@ func refuse(code int, format string, args ...any) *refusal {
 
 // currentUsers returns the users, which the caller must not modify.
 func (a *Access) currentUsers() []User {
-	if a == nil || a.Users == nil {
+	if a.Users == nil {
 		return nil
 	}
 	return a.Users()
@@ -162,10 +162,6 @@ func (a *Access) currentUsers() []User {
 // authorize checks that the caller has the required privilege. It may identify the caller even if
 // the request is denied.
 func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
-	if a == nil {
-		return caller{name: "anybody", role: Changes}, nil
-	}
-
 	users := a.currentUsers()
 	token, hasToken := bearerToken(r)
 	isLocalAdmin := hasToken && a.LocalToken != nil && a.LocalToken.Matches(token)
@@ -231,7 +227,7 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 
 // offersLocalToken reports whether the response to r may name the file of the local token.
 func (a *Access) offersLocalToken(r *http.Request) bool {
-	if a == nil || a.LocalToken == nil {
+	if a.LocalToken == nil {
 		return false
 	}
 	if isLocal(r) {
@@ -242,7 +238,7 @@ func (a *Access) offersLocalToken(r *http.Request) bool {
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.
 func (a *Access) admitsAnonymous(r *http.Request) bool {
-	if a == nil || r.Header.Get("Authorization") != "" || a.checkHost(r) != nil {
+	if r.Header.Get("Authorization") != "" || a.checkHost(r) != nil {
 		return false
 	}
 	// Matching on the escaped path is safe: http.ServeMux has already cleaned it, and does not
@@ -263,7 +259,7 @@ func (a *Access) admitsAnonymous(r *http.Request) bool {
 
 // checkHost rejects loopback requests whose Host header is not an allowed name for this server.
 func (a *Access) checkHost(r *http.Request) *refusal {
-	if a == nil || !isLocal(r) {
+	if !isLocal(r) {
 		return nil
 	}
 	host := r.Host

@@ -54,7 +54,7 @@ func (a testRequest) status(t *testing.T, h http.Handler) (int, string) {
 func guardedHandler(t *testing.T, access *Access) (http.Handler, *bytes.Buffer) {
 	t.Helper()
 	var log bytes.Buffer
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status:  func() Status { return Status{Member: "one", Ready: true} },
 		Members: func(context.Context) ([]MemberStatus, error) { return nil, nil },
 		Left:    func() {},
@@ -69,9 +69,6 @@ func guardedHandler(t *testing.T, access *Access) (http.Handler, *bytes.Buffer) 
 		}),
 		Access: access, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return h, &log
 }
 
@@ -147,7 +144,7 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 }
 
 func TestCrossOriginChangesAreRejected(t *testing.T) {
-	for name, access := range map[string]*Access{"guarded": {Loopback: "all"}, "without access control": nil} {
+	for name, access := range map[string]*Access{"guarded": {Loopback: "all"}, "remote access": {Strangers: Changes, Loopback: "all"}} {
 		h, _ := guardedHandler(t, access)
 		for _, header := range []map[string]string{{"Origin": "http://page.example"},
 			{"Origin": "null"}, {"Origin": "http://localhost:3000"},

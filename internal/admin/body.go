@@ -46,8 +46,8 @@ var errUploadsFull = httpjson.Errorf(http.StatusServiceUnavailable,
 // requests from distant clients. Beyond twice as many, they are ended immediately. Refusing the
 // newcomer instead would let stalled clients lock out all others.
 type uploads struct {
-	maxBytes   func() int64 // nil means no limit
-	maxReading int          // 0 means no limit
+	maxBytes   func() int64
+	maxReading int
 
 	mu        sync.Mutex // guards the fields below
 	bytes     int64      // the sum of body.size
@@ -138,7 +138,7 @@ func (b *body) Read(p []byte) (n int, err error) {
 // freeConnection applies maxReading before a body is added to u.reading. The caller must hold u.mu.
 func (u *uploads) freeConnection() {
 	surplus := len(u.reading) - u.maxReading
-	if u.maxReading == 0 || surplus < 0 {
+	if surplus < 0 {
 		return
 	}
 	b := u.reading[surplus] // the earlier ones are already marked
@@ -155,7 +155,7 @@ func (u *uploads) isFull() bool {
 	if u.overdrawn != nil {
 		charged -= u.overdrawn.size
 	}
-	return u.maxBytes != nil && charged >= u.maxBytes()
+	return charged >= u.maxBytes()
 }
 
 // unlocked calls f without u.mu, which the caller must hold.

@@ -37,14 +37,11 @@ func TestStalledRequestBodyClosesConnection(t *testing.T) {
 		"read": "Strata-Confirm: restore\r\n"} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				h, err := admin.Handler(admin.Config{Status: leaderStatus,
+				h := admin.FakeHandler(t, admin.Config{Status: leaderStatus,
 					Node: admin.FakeNode{OnRestore: func(backup io.Reader) (coord.Restored, error) {
 						_, err := io.Copy(io.Discard, backup)
 						return coord.Restored{}, err
 					}}.Open})
-				if err != nil {
-					t.Fatal(err)
-				}
 				ours, theirs := net.Pipe()
 				l := oneConnListener{conns: make(chan net.Conn, 1)}
 				l.conns <- theirs

@@ -57,8 +57,8 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	requested := r.PathValue("name")
 	name, known := aliases[requested]
 	switch {
-	case name == "snapshot" && (h.cfg.Node == nil || h.cfg.DisableBackup),
-		name == "restore" && (h.cfg.Node == nil || h.cfg.DisableRestore):
+	case name == "snapshot" && (h.isAgent() || h.cfg.DisableBackup),
+		name == "restore" && (h.isAgent() || h.cfg.DisableRestore):
 		h.sendCommand(w, http.StatusServiceUnavailable, name, nil,
 			errors.New("this AdminServer command is disabled on this server"))
 		return
@@ -74,8 +74,6 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !known:
 		name, err = requested, fmt.Errorf("Unknown command: %s", requested)
-	case h.cfg.Command == nil:
-		err = fmt.Errorf("this server does not serve ZooKeeper clients")
 	case name == "dump":
 		// On a quarantined member, the sessions would appear to own no ephemeral znodes.
 		if s := h.cfg.Status(); s.Quarantined() && !s.Ready {

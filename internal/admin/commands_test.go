@@ -31,10 +31,7 @@ func TestCommandsUseZooKeeperJSONFormat(t *testing.T) {
 			return raw("null"), nil
 		},
 	}
-	h, err := Handler(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := FakeHandler(t, cfg)
 	for _, c := range []struct{ path, want string }{
 		{"ruok", "{\n  \"command\" : \"ruok\",\n  \"error\" : null\n}"},
 		{"stmk?traceMask=7", "{\n  \"tracemask\" : 7,\n  \"command\" : \"set_trace_mask\",\n" +
@@ -68,22 +65,10 @@ func TestCommandsUseZooKeeperJSONFormat(t *testing.T) {
 	}
 }
 
-func TestCommandsFailWithoutZooKeeperListener(t *testing.T) {
-	h, err := Handler(Config{Status: func() Status { return Status{} }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/commands/mntr", nil))
-	if !strings.Contains(w.Body.String(), `"error" : "this server does not serve ZooKeeper clients"`) {
-		t.Errorf("GET /commands/mntr = %s, want an error about ZooKeeper clients", w.Body.String())
-	}
-}
-
 // The requests are those in ZooKeeper's admin guide.
 func TestSnapshotAndRestoreCommandsStreamBackups(t *testing.T) {
 	var restored string
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{} },
 		Command: func(string, func(string) string) (json.Marshaler, error) {
 			return nil, errors.New("not so")
@@ -102,9 +87,6 @@ func TestSnapshotAndRestoreCommandsStreamBackups(t *testing.T) {
 			},
 		}.Open,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	const stream = "application/octet-stream"
 	for _, c := range []struct {
 		method, path, kind, body string

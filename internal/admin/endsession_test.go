@@ -14,7 +14,7 @@ func TestEndSessionValidatesRequestAndMapsErrors(t *testing.T) {
 	failures := map[tiers.SessionID]error{
 		1: tiers.ErrSessionExpired, 2: tiers.ErrContract, 3: tiers.ErrUnavailable,
 	}
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{} },
 		Node: FakeNode{OnEndSession: func(id tiers.SessionID, wait bool) error {
 			call = fmt.Sprint(id, " ", wait)
@@ -24,9 +24,6 @@ func TestEndSessionValidatesRequestAndMapsErrors(t *testing.T) {
 			return []User{{Name: "a", Token: "a", Role: Changes}, {Name: "b", Token: "b", Role: BacksUp}}
 		}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, test := range []struct {
 		target, token, confirm string
 		status                 int

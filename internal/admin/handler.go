@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -18,58 +17,53 @@ import (
 	"github.com/strata-coord/strata/internal/api/longpoll"
 )
 
-// Config supplies the data and operations that [Handler] serves. Only Status is required. An
-// endpoint whose callback or handler is nil responds with 501 Not Implemented.
+// Config supplies the data and operations that [Handler] serves. Every field is required, unless its
+// comment says otherwise.
 //
 // The callbacks are called concurrently and should return promptly. If Status, Ready, Discovery,
 // Traffic, Hangs or Disk blocks, the handler responds without its result and reports the stall.
 type Config struct {
-	// Status returns the current status of the process. It is required.
+	// Status returns the current status of the process.
 	Status func() Status
 	// Self holds the parts of the status that never change. The handler serves it if the Status
 	// callback blocks before it has ever returned a result.
 	Self Status
-	// Hangs returns the member's stalled operations, and must not block on them. It may be nil.
+	// Hangs returns the member's stalled operations, and must not block on them.
 	Hangs func() []coord.Hang
-	// Disk returns the state of the member's disk, or nil if that is unknown. It may be nil.
+	// Disk returns the state of the member's disk, or nil if that is unknown.
 	Disk func() *Disk
-	// Log provides the recent log messages for /v1/debug. It may be nil.
+	// Log provides the recent log messages for /v1/debug.
 	Log *Log
 	// Connections is the HTTP server's connection limit. The handler reserves an eighth of it for
-	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug. Zero
-	// means no limit. Long polls, event streams and waiting lock requests are not counted, so limit
-	// those in Public.
+	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug. Long
+	// polls, event streams and waiting lock requests are not counted, so limit those in Public.
 	Connections int
-	// UploadBytes returns the memory budget for request bodies; see uploads. If nil, there is none.
+	// UploadBytes returns the memory budget for request bodies; see uploads.
 	UploadBytes func() int64
-	// Traffic returns the counters of the ZooKeeper listener. If nil, the counters are zero.
+	// Traffic returns the counters of the ZooKeeper listener.
 	Traffic func() Traffic
 	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
-	// JSON object. arg returns a query parameter, or "" if it is absent. If nil, commands report
-	// that the process serves no ZooKeeper clients.
+	// JSON object. arg returns a query parameter, or "" if it is absent.
 	Command func(name string, arg func(string) string) (json.Marshaler, error)
 	// Live returns an error if the process can no longer serve and must be restarted, which fails
-	// /healthz. It must not block. If nil, /healthz always succeeds.
+	// /healthz. It must not block.
 	Live func() error
-	// Ready returns nil if the process serves clients, or else the reason why it does not. If the
-	// field is nil, readiness is taken from Status.
+	// Ready returns nil if the process serves clients, or else the reason why it does not.
 	Ready func() error
-	// Discovery returns nil if the process serves the gossip-replicated paths that service
-	// discovery uses, or else the reason why it does not. A member without a quorum is not ready,
-	// but still serves these paths. If the field is nil, the result of Ready applies.
+	// Discovery returns nil if the process is a member that serves the gossip-replicated paths that
+	// service discovery uses. A member without a quorum is not ready, but still serves these paths.
 	Discovery func() error
-	// Quorum is the additional check of /readyz?for=quorum. It returns nil if the member is
-	// connected to a quorum and can vote. The default check fails if the status shows that the
-	// process is read-only, or is a member without a leader.
+	// Quorum is the additional check of /readyz?for=quorum. It returns nil if the process is
+	// connected to a quorum and, if it is a member, can vote.
 	Quorum func() error
-	// Reads is the check of /readyz?for=reads. It returns nil if the process serves cached data
-	// even though it is not ready. If the field is nil, only the Ready and Discovery callbacks
-	// decide that probe.
+	// Reads is the check of /readyz?for=reads. It returns nil if the process is an agent that serves
+	// cached data even though it is not ready.
 	Reads func() error
-	// SecurityWarnings implements GET /v1/security. If nil, there are no warnings.
+	// SecurityWarnings implements GET /v1/security.
 	SecurityWarnings func(context.Context) []string
 	// Node returns the node that runs the cluster operations, or an error while the server is
-	// starting or stopping. It is nil if the server has an agent.Agent, and so are the next three.
+	// starting or stopping. If the server has an agent.Agent, Node, Members and Overview return
+	// [ErrAgent].
 	Node func() (Node, error)
 	// Members implements GET /v1/members.
 	Members func(context.Context) ([]MemberStatus, error)
@@ -112,32 +106,16 @@ type Config struct {
 	// Registerer, if not nil, also receives Metrics and the handler's own collector, but not the Go
 	// and process collectors.
 	Registerer prometheus.Registerer
-	// Access is the authorization policy. If nil, every client has full access, so the application
-	// must protect the handler itself. Cross-origin browser requests can never modify state.
+	// Access is the authorization policy.
 	Access *Access
 	// Logger receives audit records: changes and backup downloads at level info, rejected
-	// credentials at level warn. If nil, nothing is logged.
+	// credentials at level warn.
 	Logger *slog.Logger
 }
 
 // Handler returns the HTTP handler for the admin API and the console. It is safe for concurrent
-// use. Handler fails if cfg.Status is nil or a metrics collector cannot be registered.
+// use. Handler fails if a metrics collector cannot be registered.
 func Handler(cfg Config) (http.Handler, error) {
-	if cfg.Status == nil {
-		return nil, errors.New("admin: Config.Status is missing")
-	}
-	if cfg.Ready == nil {
-		cfg.Ready = func() error {
-			if s := cfg.Status(); !s.Ready {
-				return errors.New(s.Reason)
-			}
-			return nil
-		}
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	cfg.complete()
 	h := handler{cfg: cfg, monitor: newMonitor(&cfg), denials: new(denialLimiter)}
 	h.users = &userMonitor{access: cfg.Access}
 	registry, err := newRegistry(h.monitor)
@@ -153,27 +131,6 @@ const (
 	scrapeTimeout = 10 * time.Second
 )
 
-// complete sets defaults for the optional callbacks that are nil.
-func (c *Config) complete() {
-	if c.Quorum == nil {
-		c.Quorum = func() error {
-			if s := c.Status(); s.ReadOnly || s.Leader == "" && s.Role != RoleAgent {
-				return errors.New("this member is not connected to a leader with a quorum")
-			}
-			return nil
-		}
-	}
-	if c.Hangs == nil {
-		c.Hangs = func() []coord.Hang { return nil }
-	}
-	if c.Disk == nil {
-		c.Disk = func() *Disk { return nil }
-	}
-	if c.Traffic == nil {
-		c.Traffic = func() Traffic { return Traffic{} }
-	}
-}
-
 type handler struct {
 	cfg     Config
 	monitor *monitor
@@ -184,9 +141,6 @@ type handler struct {
 // reserveConnections limits concurrent requests that can block on a stalled member, so that
 // connections remain available for probes and diagnostics.
 func (h handler) reserveConnections(next http.Handler) http.Handler {
-	if h.cfg.Connections <= 0 {
-		return next
-	}
 	busy := make(chan struct{}, h.cfg.Connections-(h.cfg.Connections+7)/8)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !worksDuringStall(r.URL.Path) && !longpoll.Waits(r) {
@@ -220,7 +174,7 @@ func (h handler) unsupported(reason string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		text := reason
 		if h.monitor.currentStatus().Role == RoleAgent {
-			text = agentRefusal
+			text = ErrAgent.Error()
 		}
 		httpjson.Text(w, http.StatusNotImplemented, text)
 	}
@@ -269,11 +223,9 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
-	if h.cfg.Live != nil {
-		if err := h.cfg.Live(); err != nil {
-			httpjson.Text(w, http.StatusServiceUnavailable, err.Error())
-			return
-		}
+	if err := h.cfg.Live(); err != nil {
+		httpjson.Text(w, http.StatusServiceUnavailable, err.Error())
+		return
 	}
 	httpjson.Text(w, http.StatusOK, "ok")
 }

@@ -33,10 +33,7 @@ func leaderStatus() admin.Status {
 
 func serve(t *testing.T, cfg admin.Config) *httptest.Server {
 	t.Helper()
-	h, err := admin.Handler(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := admin.FakeHandler(t, cfg)
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
 	return s
@@ -101,19 +98,6 @@ func TestDiscoveryReadinessIsIndependentOfOverallReadiness(t *testing.T) {
 	}
 	if code, _ := get(t, s, "/readyz?for=nothing"); code != http.StatusBadRequest {
 		t.Errorf("/readyz with an unknown condition = %d, want 400", code)
-	}
-}
-
-func TestReadyzUsesStatusReadyFieldByDefault(t *testing.T) {
-	st := leaderStatus()
-	s := serve(t, admin.Config{Status: func() admin.Status { return st }})
-	if code, _ := get(t, s, "/readyz"); code != http.StatusOK {
-		t.Errorf("/readyz = %d, want 200", code)
-	}
-	st.Ready, st.Reason = false, "joining"
-	if code, body := get(t, s, "/readyz"); code != http.StatusServiceUnavailable ||
-		body != "not ready: joining\n" {
-		t.Errorf("/readyz = %d %q, want 503 with the reason", code, body)
 	}
 }
 
@@ -188,7 +172,7 @@ func TestMetricsReflectStatus(t *testing.T) {
 }
 
 func TestStalenessMetricIsOmittedWhileUnknown(t *testing.T) {
-	s := serve(t, admin.Config{Status: func() admin.Status { return admin.Status{Member: "one"} }})
+	s := serve(t, admin.Config{Ready: func() error { return errors.New("starting") }})
 	if _, body := get(t, s, "/metrics"); strings.Contains(body, "\nstrata_staleness_seconds") ||
 		!strings.Contains(body, "strata_ready 0") {
 		t.Errorf("want strata_ready 0 and no staleness, got:\n%s", body)
@@ -218,13 +202,9 @@ func TestAgentOmitsMemberMetricsAndEndpoints(t *testing.T) {
 	}
 }
 
-func TestHandlerCanBeCreatedTwiceAndRequiresStatus(t *testing.T) {
+// One process may run several members, whose metrics must not collide.
+func TestHandlerCanBeCreatedTwice(t *testing.T) {
 	for range 2 {
-		if _, err := admin.Handler(admin.Config{Status: leaderStatus}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := admin.Handler(admin.Config{}); err == nil {
-		t.Error("Handler() without Status = nil, want an error")
+		admin.FakeHandler(t, admin.Config{})
 	}
 }

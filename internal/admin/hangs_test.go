@@ -34,7 +34,7 @@ func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 		}
 		var log admin.Log
 		logger := log.Over(slog.New(slog.NewTextHandler(io.Discard, nil)))
-		h, err := admin.Handler(admin.Config{
+		h := admin.FakeHandler(t, admin.Config{
 			Status:  func() admin.Status { blockIfStalled(); return leaderStatus() },
 			Ready:   func() error { blockIfStalled(); return nil },
 			Traffic: func() admin.Traffic { blockIfStalled(); return admin.Traffic{Received: 5} },
@@ -49,9 +49,6 @@ func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 			Services: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { blockIfStalled() }),
 			Log:      &log, Connections: 16, Logger: logger,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		if code, body, _ := timedGet(h, "/v1/status"); code != 200 || strings.Contains(body, "hangs") {
 			t.Fatalf("status of a healthy member = %d %s, want 200 without hangs", code, body)
 		}

@@ -169,7 +169,10 @@ func TestSuspendedVotersAreExportedAndAdvisedForRemoval(t *testing.T) {
 	// A zero would silence the alert, which takes the minimum over all members.
 	starting := status
 	starting.Ready, starting.Suspended = false, nil
-	_, metrics := get(t, serve(t, admin.Config{Status: func() admin.Status { return starting }}), "/metrics")
+	_, metrics := get(t, serve(t, admin.Config{
+		Status: func() admin.Status { return starting },
+		Ready:  func() error { return errors.New("starting") },
+	}), "/metrics")
 	if strings.Contains(metrics, "strata_voters_suspended") {
 		t.Error("strata_voters_suspended is exported by a member that is not ready")
 	}

@@ -32,10 +32,7 @@ func sendInput(t *testing.T, h http.Handler, endpoint, extra string) *httptest.R
 // usually gets status 501.
 func bareHandler(t *testing.T) http.Handler {
 	t.Helper()
-	h, err := Handler(Config{Status: func() Status { return Status{} }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := FakeHandler(t, Config{Status: func() Status { return Status{} }})
 	return h
 }
 
@@ -81,16 +78,13 @@ func TestChangingCommandsRefuseRestrictions(t *testing.T) {
 
 func TestBackupAcceptsPythonBoolean(t *testing.T) {
 	var got bool
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{} },
 		Node: FakeNode{OnBackup: func(_ io.Writer, stale bool) error {
 			got = stale
 			return nil
 		}}.Open,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	sendInput(t, h, "GET /v1/backup", "stale=True")
 	if !got {
 		t.Error("the backup with stale=True is not stale")
@@ -99,16 +93,13 @@ func TestBackupAcceptsPythonBoolean(t *testing.T) {
 
 func TestRouteChangeAcceptsPythonBooleans(t *testing.T) {
 	var got coord.RouteChange
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{} },
 		Node: FakeNode{OnChangeRoutes: func(c coord.RouteChange) (coord.RoutePlan, error) {
 			got = c
 			return coord.RoutePlan{}, nil
 		}}.Open,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	sendInput(t, h, "POST /v1/routes", "remove=/a&dry=True&hide=True&move=1&discard-hidden=T")
 	if !got.Dry || !got.Hide || !got.Move || !got.DiscardHidden {
 		t.Errorf("change = %+v, want all booleans true", got)

@@ -14,15 +14,12 @@ import (
 func TestLeaveRequiresConfirmationWithMemberName(t *testing.T) {
 	var calls []string
 	leaveErr := error(nil)
-	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
+	h := FakeHandler(t, Config{Status: func() Status { return Status{Member: "one"} },
 		Left: func() { calls = append(calls, "Left") },
 		Node: FakeNode{Called: func(call string) error {
 			calls = append(calls, call)
 			return leaveErr
 		}}.Open})
-	if err != nil {
-		t.Fatal(err)
-	}
 	post := func(query, confirm string) (int, string) {
 		r := httptest.NewRequest(http.MethodPost, "/v1/leave"+query, nil)
 		r.Header.Set("Strata-Confirm", confirm)

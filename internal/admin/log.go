@@ -62,12 +62,9 @@ func (l *Log) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Lines returns the stored messages, oldest first. A nil Log has no messages.
+// Lines returns the stored messages, oldest first.
 func (l *Log) Lines() []string {
 	lines := []string{}
-	if l == nil {
-		return lines
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range l.lines {

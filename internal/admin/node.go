@@ -40,30 +40,37 @@ type Node interface {
 
 var _ Node = (*coord.Node)(nil)
 
-// agentRefusal is the response of an agent to a request that needs a member.
-const agentRefusal = "this is an agent: send the request to a member"
+// ErrAgent is the response of an agent to a request that needs a member.
+var ErrAgent = httpjson.WithStatus(http.StatusNotImplemented,
+	errors.New("this is an agent: send the request to a member"))
 
-// ErrAgent is the error that makes the handler respond with agentRefusal.
-var ErrAgent = httpjson.WithStatus(http.StatusNotImplemented, errors.New(agentRefusal))
+// isAgent reports whether the process will never have a [Node].
+func (h handler) isAgent() bool {
+	_, err := h.cfg.Node()
+	return errors.Is(err, ErrAgent)
+}
 
-// requireNode responds with 501 instead of calling next if the process has no [Node].
+// requireNode responds with ErrAgent instead of calling next if the process has no [Node].
 func (h handler) requireNode(next http.HandlerFunc) http.HandlerFunc {
-	if h.cfg.Node == nil {
-		return h.unsupported(agentRefusal)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if h.isAgent() {
+			httpjson.Error(w, ErrAgent)
+			return
+		}
+		next(w, r)
 	}
-	return next
 }
 
 // withNode passes the open node to next. It responds with an error while there is none.
 func (h handler) withNode(next func(http.ResponseWriter, *http.Request, Node)) http.HandlerFunc {
-	return h.requireNode(func(w http.ResponseWriter, r *http.Request) {
+	return func(w http.ResponseWriter, r *http.Request) {
 		node, err := h.cfg.Node()
 		if err != nil {
 			httpjson.Error(w, err)
 			return
 		}
 		next(w, r, node)
-	})
+	}
 }
 
 // respond sends the result of an operation as JSON, unless the operation has failed.
@@ -94,11 +101,4 @@ type Overview struct {
 	Routes      RoutesAnswer    `json:"routes"`
 	Upgrade     *Upgrade        `json:"upgrade"`
 	Quarantined map[string]bool `json:"quarantined"`
-}
-
-func (h handler) overview(ctx context.Context) (Overview, error) {
-	if h.cfg.Overview == nil {
-		return Overview{}, ErrAgent
-	}
-	return h.cfg.Overview(ctx)
 }

@@ -18,10 +18,7 @@ func sendConfirmed(t *testing.T, cfg Config, endpoint, confirm string) *httptest
 	if cfg.Status == nil {
 		cfg.Status = func() Status { return Status{} }
 	}
-	h, err := Handler(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := FakeHandler(t, cfg)
 	method, target, _ := strings.Cut(endpoint, " ")
 	r := httptest.NewRequestWithContext(t.Context(), method, target, http.NoBody)
 	r.Header.Set(confirmHeader, confirm)

@@ -41,10 +41,7 @@ func TestOperationsRunOnlyIfEnabledAndConfirmed(t *testing.T) {
 			{starting, op.confirm, nil, http.StatusConflict, "", "starting"},
 			{disabled, op.confirm, nil, http.StatusNotImplemented, "", ""},
 		} {
-			h, err := Handler(c.cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			h := FakeHandler(t, c.cfg)
 			ran, result = "", c.result
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, op.url, nil)
 			r.Header.Set(confirmHeader, c.confirm)

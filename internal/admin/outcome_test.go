@@ -17,14 +17,11 @@ func TestOutcomeEndpointParsesQueryAndMapsErrorsToStatusCodes(t *testing.T) {
 	t.Parallel()
 	var called string
 	var outcomeErr error
-	h, err := Handler(Config{Status: func() Status { return Status{} },
+	h := FakeHandler(t, Config{Status: func() Status { return Status{} },
 		Node: FakeNode{Called: func(call string) error {
 			called = call
 			return outcomeErr
 		}}.Open})
-	if err != nil {
-		t.Fatal(err)
-	}
 	request := func(method, query string) (int, string) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(method, "/v1/outcome?"+query, nil))

@@ -93,7 +93,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("GET /v1/routes", always(viewStatus), h.routes),
 		operators("POST /v1/routes", always(administer), h.requireNode(h.changeRoutes)),
 		operators("GET /v1/upgrade", always(viewStatus), h.upgrade),
-		operators("GET /v1/members", always(viewStatus), h.requireNode(h.members)),
+		operators("GET /v1/members", always(viewStatus), h.members),
 		operators("DELETE /v1/sessions/{id}", always(administer), h.withNode(endSession)),
 		h.operation("POST /v1/members/{name}", operation{
 			confirm: "members", effect: "this request changes the cluster membership",

@@ -9,16 +9,13 @@ import (
 
 func TestPrepareStopDemotesOnlyOnRequest(t *testing.T) {
 	var demotes bool
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{} },
 		Node: FakeNode{Called: func(call string) error {
 			demotes = call == "PrepareStop true"
 			return nil
 		}}.Open,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for query, want := range map[string]bool{"": false, "?demote=true": true} {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest(http.MethodPost, "/v1/prepare-stop"+query, nil)
@@ -31,12 +28,9 @@ func TestPrepareStopDemotesOnlyOnRequest(t *testing.T) {
 }
 
 func TestStatusAndMetricsReportPlannedStops(t *testing.T) {
-	h, err := Handler(Config{Status: func() Status {
+	h := FakeHandler(t, Config{Status: func() Status {
 		return Status{StopDelay: "member a is unavailable", Demoted: []string{"c"}}
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, x := range [][2]string{
 		{"/v1/status", "waiting to keep the quorum: member a is unavailable"},
 		{"/v1/status", "member c is demoted"},

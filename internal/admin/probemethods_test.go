@@ -10,13 +10,10 @@ import (
 )
 
 func TestProbesAcceptTheMethodsOfLoadBalancers(t *testing.T) {
-	h, err := admin.Handler(admin.Config{
+	h := admin.FakeHandler(t, admin.Config{
 		Status: leaderStatus, Access: &admin.Access{},
 		Quorum: func() error { return errors.New("no quorum") },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for target, want := range map[string]int{
 		"/healthz": http.StatusOK, "/readyz": http.StatusOK,
 		"/readyz?for=quorum": http.StatusServiceUnavailable,

@@ -23,12 +23,12 @@ func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 	if err := d.checkReadiness(&d.ready); err != nil {
 		code, body := http.StatusServiceUnavailable, "not ready: "+err.Error()
 		switch {
-		case h.cfg.Discovery != nil && d.checkReadiness(&d.discovery) == nil:
+		case d.checkReadiness(&d.discovery) == nil:
 			body += "\ndiscovery is served"
 			if condition == "discovery" || condition == "reads" {
 				code = http.StatusOK
 			}
-		case condition == "reads" && h.cfg.Reads != nil && d.checkReadiness(&d.reads) == nil:
+		case condition == "reads" && d.checkReadiness(&d.reads) == nil:
 			code, body = http.StatusOK, body+"\ncached reads are served"
 		}
 		httpjson.Text(w, code, body)

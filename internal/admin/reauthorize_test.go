@@ -102,16 +102,13 @@ func TestStreamIsAuthorizedAgainWhenUsersChange(t *testing.T) {
 						}
 						retry.Sleep(r.Context(), time.Minute)
 					})
-					h, err := admin.Handler(admin.Config{Status: leaderStatus, Requests: stream, Services: stream,
+					h := admin.FakeHandler(t, admin.Config{Status: leaderStatus, Requests: stream, Services: stream,
 						Access: &admin.Access{
 							Users: func() []admin.User { return *users.Load() },
 							Identities: func(u admin.User) []tiers.Identity {
 								return []tiers.Identity{{Scheme: "x509", ID: u.Role.String()}}
 							},
 						}})
-					if err != nil {
-						t.Fatal(err)
-					}
 
 					r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one"+target, nil)
 					r.Header.Set("Authorization", "Bearer "+token)
@@ -134,15 +131,12 @@ func TestIdleStreamsShareTheCheckOfUsers(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const streams, seconds = 20, 10
 		var checks atomic.Int64
-		h, err := admin.Handler(admin.Config{Status: leaderStatus,
+		h := admin.FakeHandler(t, admin.Config{Status: leaderStatus,
 			Services: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),
 			Access: &admin.Access{Users: func() []admin.User {
 				checks.Add(1)
 				return []admin.User{{Name: "ann", Role: admin.Reads, Token: "token-of-16-letters"}}
 			}}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		for range streams {
 			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one/v1/services/api", nil)
 			r.Header.Set("Authorization", "Bearer token-of-16-letters")

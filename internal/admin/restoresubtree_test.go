@@ -39,7 +39,7 @@ func TestRestoreRequestsNeverIgnoreSubtreeParameters(t *testing.T) {
 	} {
 		var got api.SubtreeOptions
 		var log strings.Builder
-		h, err := admin.Handler(admin.Config{
+		h := admin.FakeHandler(t, admin.Config{
 			Status: leaderStatus, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Node: admin.FakeNode{
 				Called: func(call string) error {
@@ -52,9 +52,6 @@ func TestRestoreRequestsNeverIgnoreSubtreeParameters(t *testing.T) {
 				},
 			}.Open,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost"+c.target, http.NoBody)
 		r.RemoteAddr = "127.0.0.1:1"
 		r.Header.Set("Strata-Confirm", c.confirm)

@@ -15,14 +15,11 @@ func TestRestoreParameterSelectsLockHolders(t *testing.T) {
 		"?wait=true": notCalled,
 	} {
 		got := notCalled
-		h, err := admin.Handler(admin.Config{Status: leaderStatus,
+		h := admin.FakeHandler(t, admin.Config{Status: leaderStatus,
 			Node: admin.FakeNode{Called: func(call string) error {
 				got = call
 				return nil
 			}}.Open})
-		if err != nil {
-			t.Fatal(err)
-		}
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost,
 			"http://localhost/v1/restore"+query, http.NoBody)
 		r.RemoteAddr = "127.0.0.1:1"

@@ -43,7 +43,7 @@ type RouteEffect struct {
 func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.currentStatus()
 	if s.Role == RoleAgent {
-		o, err := h.overview(r.Context())
+		o, err := h.cfg.Overview(r.Context())
 		respond(w, o.Routes, err)
 		return
 	}
@@ -98,7 +98,7 @@ func (h handler) runRouteChange(r *http.Request) (a RoutesAnswer, err error) {
 	switch {
 	case change.Dry:
 	case h.monitor.currentStatus().Role == RoleAgent:
-		o, _ := h.overview(r.Context()) // the change has succeeded, even if its time stays unknown
+		o, _ := h.cfg.Overview(r.Context()) // the change has succeeded, even if its time stays unknown
 		a.Since = o.Routes.Since
 	default:
 		a.Since = new(node.Settings().Since)

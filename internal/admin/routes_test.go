@@ -13,16 +13,13 @@ import (
 func TestRouteChangesRequireConfirmationExceptInDryRun(t *testing.T) {
 	var changes []coord.RouteChange
 	changeErr := error(nil)
-	h, err := Handler(Config{
+	h := FakeHandler(t, Config{
 		Status: func() Status { return Status{Routes: []coord.Route{{Prefix: "/", Tier: "strong"}}} },
 		Node: FakeNode{OnChangeRoutes: func(c coord.RouteChange) (coord.RoutePlan, error) {
 			changes = append(changes, c)
 			return coord.RoutePlan{Effects: []coord.RouteEffect{{Prefix: "/x", Hidden: 3}}}, changeErr
 		}}.Open,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	do := func(method, query, confirm string) (int, RoutesAnswer) {
 		r := httptest.NewRequest(method, "/v1/routes"+query, nil)
 		r.Header.Set("Strata-Confirm", confirm)

@@ -73,11 +73,8 @@ var endpointPolicies = map[string]string{
 func TestEveryEndpointFollowsItsRateLimitPolicy(t *testing.T) {
 	var c httpapi.Limits
 	c.Init(httpapi.NewTraffic(0, slog.New(slog.DiscardHandler)), 0, slog.New(slog.DiscardHandler))
-	h, err := admin.Handler(admin.Config{Public: c.Throttle,
+	h := admin.FakeHandler(t, admin.Config{Public: c.Throttle,
 		Status: func() admin.Status { return admin.Status{} }})
-	if err != nil {
-		t.Fatal(err)
-	}
 	if err := c.Gate.Set([]traffic.Limit{{Client: "10.0.0.7", Rate: 0.001}}); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +111,7 @@ func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var c httpapi.Limits
 		c.Init(httpapi.NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
-		h, err := admin.Handler(admin.Config{
+		h := admin.FakeHandler(t, admin.Config{
 			Public: c.Throttle, Status: func() admin.Status { return admin.Status{} },
 			Locks: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				_, _ = io.WriteString(w, "answered")
@@ -124,9 +121,6 @@ func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
 					{Name: "bob", Role: admin.Reads, Subject: "CN=bob,O=Example"}}
 			}},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		name, err := asn1.Marshal(pkix.Name{CommonName: "bob",
 			Organization: []string{"Example"}}.ToRDNSequence())
 		if err != nil {

@@ -20,7 +20,7 @@ type Upgrade struct {
 func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	switch s := h.monitor.currentStatus(); {
 	case s.Role == RoleAgent:
-		o, err := h.overview(r.Context())
+		o, err := h.cfg.Overview(r.Context())
 		respond(w, o.Upgrade, err)
 	case s.Upgrade == nil:
 		httpjson.Text(w, http.StatusServiceUnavailable,

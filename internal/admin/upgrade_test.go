@@ -9,14 +9,11 @@ import (
 
 func TestUpgradeRequiresConfirmation(t *testing.T) {
 	calls, upgradeErr := 0, error(nil)
-	h, err := Handler(Config{Status: func() Status { return Status{Member: "one"} },
+	h := FakeHandler(t, Config{Status: func() Status { return Status{Member: "one"} },
 		Node: FakeNode{Called: func(string) error {
 			calls++
 			return upgradeErr
 		}}.Open})
-	if err != nil {
-		t.Fatal(err)
-	}
 	post := func(confirm string, code int) {
 		t.Helper()
 		r := httptest.NewRequest(http.MethodPost, "/v1/upgrade", nil)

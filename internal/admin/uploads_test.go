@@ -281,7 +281,7 @@ func TestFloodOfStalledBodiesYieldsConnections(t *testing.T) {
 func TestRestoresUseNoUploadBudget(t *testing.T) {
 	for _, path := range []string{"/v1/restore", "/commands/restore", "/commands/rest"} {
 		faketime.Test(t, func(t *testing.T) {
-			h, err := Handler(Config{
+			h := FakeHandler(t, Config{
 				Status: func() Status { return Status{} },
 				UploadBytes: func() int64 {
 					t.Errorf("POST %s uses the budget for uploads", path)
@@ -292,9 +292,6 @@ func TestRestoresUseNoUploadBudget(t *testing.T) {
 					return coord.Restored{}, err
 				}}.Open,
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			r := httptest.NewRequest(http.MethodPost, "http://localhost"+path, zeros(testUpload))
 			r.RemoteAddr = "127.0.0.1:1"
 			r.Header.Set("Strata-Confirm", "restore")

@@ -28,9 +28,5 @@ type Security struct {
 }
 
 func (h handler) security(w http.ResponseWriter, r *http.Request) {
-	s := Security{Warnings: []string{}}
-	if h.cfg.SecurityWarnings != nil {
-		s.Warnings = append(s.Warnings, h.cfg.SecurityWarnings(r.Context())...)
-	}
-	httpjson.WriteIndented(w, s)
+	httpjson.WriteIndented(w, Security{append([]string{}, h.cfg.SecurityWarnings(r.Context())...)})
 }
