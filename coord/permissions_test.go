@@ -306,7 +306,7 @@ func TestConfigHTTPAPIEnforcesPermissionMatrix(t *testing.T) {
 			_, err = plan.Apply(t.Context())
 			c.must(err)
 			c.beginRollout(staged)
-			handler := confighttp.New(confighttp.Config{Node: c.node,
+			handler := configAPI(confighttp.Config{Node: c.node,
 				Caller: func(*http.Request) []tiers.Identity { return user.caller() }})
 			for _, request := range []struct {
 				target  string

@@ -258,12 +258,16 @@ func TestAgentReceivesNoSavedState(t *testing.T) {
 }
 
 func TestLongPollReceivesSavedStateOnlyIfNotAhead(t *testing.T) {
-	for _, route := range []string{"value?path=/config/limit", "values?path=/config"} {
+	for route, serve := range map[string]func(*confighttp.Handler, http.ResponseWriter, *http.Request){
+		"value?path=/config/limit": (*confighttp.Handler).ServeValue,
+		"values?path=/config":      (*confighttp.Handler).ServeValues,
+	} {
 		t.Run(route[:strings.Index(route, "?")], func(t *testing.T) {
 			runSavedCluster(t, func(t *testing.T, c savedCluster) {
 				get := func(member int, query string) (status int, index string, body []byte) {
 					w := httptest.NewRecorder()
-					confighttp.New(confighttp.Config{Node: c.Node(member)}).ServeHTTP(w, httptest.NewRequestWithContext(
+					handler := confighttp.New(confighttp.Config{Node: c.Node(member)})
+					serve(handler, w, httptest.NewRequestWithContext(
 						sideband.ForClient(t.Context()), http.MethodGet, "/v1/config/"+route+query, nil))
 					if m := regexp.MustCompile(`"index": ?(\d+)`).FindSubmatch(w.Body.Bytes()); m != nil {
 						index = string(m[1])

@@ -148,9 +148,7 @@ func (s *Server) adminConfig() admin.Config {
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), UploadBytes: s.admin.waiting.uploadBytes,
-		Public: func(next http.Handler) http.Handler {
-			return api.limits.Throttle(s.admin.limitWaiting(next))
-		},
+		TakePlace: s.admin.waiting.takePlace,
 
 		Services: &api.services, Configuration: &api.configuration,
 

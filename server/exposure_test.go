@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,7 +22,6 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
-	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -182,7 +181,7 @@ func (x exposure) checkRoutes() {
 			forbidden[v] = slices.Concat(names, value)
 		}
 	}
-	probes := x.allProbes(administrator)
+	probes := x.allProbes()
 	for v, marks := range forbidden {
 		for _, p := range probes {
 			if v.token == tokenPrefix+"backup" && isBackup.MatchString(p.target) {
@@ -196,7 +195,7 @@ func (x exposure) checkRoutes() {
 	}
 }
 
-var isBackup = regexp.MustCompile(`^(/v1/backup|/commands/snapshot)`)
+var isBackup = regexp.MustCompile(`^(/v1/backup|/commands/snap)`)
 
 // checkControls checks that the test can fail: the administrator does receive the marks, and the
 // least privileged callers do receive what is public.
@@ -253,30 +252,25 @@ func (x exposure) refuseMarks(request, response string, marks []string) {
 	}
 }
 
-// allProbes returns requests for every route, with all values of probeValues for each of its
-// wildcards and parameters.
-func (x exposure) allProbes(administrator visitor) (probes []probe) {
-	routes := httpinput.Endpoints() // includes the endpoints behind patterns such as /v1/config/
-	for _, p := range admin.Paths() {
-		patterns := []string{p.Pattern}
-		if !strings.Contains(p.Pattern, " ") {
-			patterns = []string{"GET " + p.Pattern, "POST " + p.Pattern}
+// allProbes returns requests for every row of the table, with all values of probeValues for each of
+// its wildcards and parameters.
+func (x exposure) allProbes() (probes []probe) {
+	values := x.probeValues()
+	for _, e := range admin.Endpoints() {
+		methods := []string{e.Method}
+		if e.Method == "" {
+			methods = []string{"GET", "POST"}
 		}
-		for _, pattern := range patterns {
-			if _, listed := routes[pattern]; !listed {
-				routes[pattern] = httpinput.Input{}
-			}
-		}
-	}
-
-	values := x.probeValues(administrator)
-	for _, route := range slices.Sorted(maps.Keys(routes)) {
-		method, pattern, _ := strings.Cut(strings.TrimSuffix(route, "{$}"), " ")
-		for _, path := range x.fillWildcards(pattern, values) {
-			probes = append(probes, probe{method, path})
-			for _, name := range routes[route].Parameters() {
+		for _, path := range x.fillWildcards(e.Path, values) {
+			targets := []string{path}
+			for _, name := range e.Input.Parameters() {
 				for _, value := range values[name] {
-					probes = append(probes, probe{method, path + "?" + name + "=" + url.QueryEscape(value)})
+					targets = append(targets, path+"?"+name+"="+url.QueryEscape(value))
+				}
+			}
+			for _, method := range methods {
+				for _, target := range targets {
+					probes = append(probes, probe{method, target})
 				}
 			}
 		}
@@ -290,23 +284,18 @@ func (x exposure) allProbes(administrator visitor) (probes []probe) {
 
 // probeValues returns the values of wildcards, by the path up to the wildcard, and of the query
 // parameters that select data. They are public names, and marked ones that a caller might guess.
-func (x exposure) probeValues(administrator visitor) map[string][]string {
+func (x exposure) probeValues() map[string][]string {
 	paths := []string{
 		"/", "/config", "/config/team", "/locks", "/locks/team", "/services", "/zookeeper",
 		"/zookeeper/strata", "/zookeeper/strata/limits", "/zookeeper/strata/rules",
 		"/zookeeper/strata/services", "/zookeeper/strata/stages", "/zookeeper/strata/releases/applied",
 		markedConfig, markedLock, markedGroup, markedService,
 	}
-	var commands []string
-	for _, m := range regexp.MustCompile(`href="/commands/(\w+)"`).FindAllStringSubmatch(
-		x.send(administrator, probe{"GET", "/commands"}), -1) {
-		commands = append(commands, m[1])
-	}
 	return map[string][]string{
 		"path": paths, "below": paths, "like": {"mark", "/locks/team/"}, "service": {"mark-service"},
 		"counts": {"true"}, "health": {"true"}, "rows": {"100"},
 
-		"/commands/": commands, "/debug/pprof/": {"goroutine", "cmdline"}, "/page/": {"index.html"},
+		"/commands/": {"unknown"}, "/debug/pprof/": {"goroutine", "cmdline"}, "/page/": {"index.html"},
 		"/v1/members/": {"absent"}, "/v1/sessions/": {"0x1"}, "/v1/config/releases/": {"applied", "staged"},
 		"/v1/services/": {"mark-service"}, "/v1/services/mark-service/": {"one"},
 	}
@@ -328,10 +317,19 @@ func (x exposure) fillWildcards(pattern string, values map[string][]string) (pat
 	return paths
 }
 
+// streams returns the paths of the endpoints whose responses never end.
+var streams = sync.OnceValue(func() map[string]bool {
+	paths := make(map[string]bool)
+	for _, e := range admin.Endpoints() {
+		paths[e.Path] = paths[e.Path] || e.Stream
+	}
+	return paths
+})
+
 // send returns the headers and the body of the response to p.
 func (x exposure) send(v visitor, p probe) string {
 	timeout := time.Minute
-	if strings.HasPrefix(p.target, "/v1/traffic/requests") || strings.Contains(p.target, "/trial") {
+	if path, _, _ := strings.Cut(p.target, "?"); streams()[path] || strings.HasSuffix(path, "/trial") {
 		timeout = 5 * time.Millisecond // these observe future requests, of which there are none
 	}
 	ctx, cancel := context.WithTimeout(x.t.Context(), timeout)

@@ -410,7 +410,7 @@ func TestHTTPValueFallbackWorksWithoutAdminListener(t *testing.T) {
 		handler := confighttp.New(confighttp.Config{Node: c.Agent(c.reader)})
 		c.kill(0, 1, 2)
 		w, began := httptest.NewRecorder(), time.Now()
-		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/config/value?path="+recreatedValue, nil))
+		handler.ServeValue(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/config/value?path="+recreatedValue, nil))
 		if took := time.Since(began); !strings.Contains(w.Body.String(), `"version":-2`) || took > time.Second {
 			t.Errorf("GET = %d %s after %v, want version -2 within 1s", w.Code, w.Body, took)
 		}

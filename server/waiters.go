@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/sys/memlimit"
 )
@@ -130,34 +129,20 @@ func (w *waiters) release(p *place) {
 	}
 }
 
-// limitWaiting is middleware that applies the limit of waiters. It must run after authorization, so
-// that a caller without permission takes no place.
-func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !longpoll.Waits(r) {
-			next.ServeHTTP(w, r)
-			return
-		}
-		if c := connOf(r); c != nil {
-			if err := c.takePlace(a.waiting, r); err != nil {
-				w.Header().Set("Connection", "close")
-				httpjson.Error(w, err)
-				return
-			}
-			if r.Method == http.MethodPost {
-				// Other waiters could close this connection between the lock's renewals.
-				w.Header().Set("Connection", "close")
-			} else {
-				w.Header().Del("Connection") // limitKeepAlive applies only to connections without a place
-			}
-		} else {
-			p, err := a.waiting.acquire(r)
-			if err != nil {
-				httpjson.Error(w, err)
-				return
-			}
-			defer a.waiting.release(p)
-		}
-		next.ServeHTTP(w, r)
-	})
+// takePlace implements admin.Config.TakePlace.
+func (w *waiters) takePlace(response http.ResponseWriter, r *http.Request) (release func(), err error) {
+	c := connOf(r)
+	if c == nil {
+		p, err := w.acquire(r)
+		return func() { w.release(p) }, err
+	}
+
+	// Close a refused connection. Also close that of a lock, because other waiters could otherwise
+	// close it between the lock's renewals.
+	if err = c.takePlace(w, r); err != nil || r.Method == http.MethodPost {
+		response.Header().Set("Connection", "close")
+	} else {
+		response.Header().Del("Connection") // limitKeepAlive applies only to connections without a place
+	}
+	return func() {}, err // the connection keeps its place
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -282,32 +281,6 @@ func TestWaitersLeaveHalfOfDescriptorsForZooKeeperClients(t *testing.T) {
 		}
 		if !w.descriptors.TryAcquire(int64(c.reserve)) {
 			t.Errorf("%d files: fewer than %d descriptors remain", c.files, c.reserve)
-		}
-	}
-}
-
-func TestOnlyPollsStreamsAndLockRequestsWait(t *testing.T) {
-	for _, c := range []struct {
-		method, target, accept string
-		want                   bool
-	}{
-		{"GET", "/v1/config/value?index=1", "", true},
-		{"GET", "/v1/config/values?index=1", "", true},
-		{"GET", "/v1/services/api?index=1", "", true},
-		{"GET", "/v1/services/api", "text/event-stream", true},
-		{"POST", "/v1/locks/holder", "", true},
-		{"POST", "/v1/locks/holder?wait=5s", "", true},
-		{"POST", "/v1/locks/holder?wait=0s", "", false},
-		{"PUT", "/v1/locks/holder", "", false},
-		{"DELETE", "/v1/locks/holder", "", false},
-		{"GET", "/v1/services/api", "", false},
-		{"PUT", "/v1/services/api/a?index=1", "text/event-stream", false},
-		{"GET", "/v1/tree?index=1", "text/event-stream", false},
-	} {
-		r := httptest.NewRequest(c.method, c.target, nil)
-		r.Header.Set("Accept", c.accept)
-		if got := longpoll.Waits(r); got != c.want {
-			t.Errorf("Waits(%s %s, Accept %q) = %v, want %v", c.method, c.target, c.accept, got, c.want)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -24,15 +25,12 @@ func TestUntrustedLoopbackServesOnlyHealthAndMetricsAnonymously(t *testing.T) {
 	defer stop()
 	open := map[string]bool{"/healthz": true, "/readyz": true, "/metrics": true}
 	for _, addr := range []string{m.addrs["admin"], agentAddrs["admin"]} {
-		for _, p := range admin.Paths() {
-			method, path, ok := strings.Cut(p.Pattern, " ")
-			if !ok {
-				method, path = http.MethodGet, p.Pattern
-			}
+		for _, e := range admin.Endpoints() {
+			method, path := cmp.Or(e.Method, http.MethodGet), e.Path
 			if path == "/page/{file}" { // the console's static files
 				continue
 			}
-			path = strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(path)
+			path = strings.NewReplacer("{", "", "}", "").Replace(path)
 			want := http.StatusUnauthorized
 			if open[path] {
 				want = http.StatusOK

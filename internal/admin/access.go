@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -151,12 +153,31 @@ func refuse(code int, format string, args ...any) *refusal {
 	return &refusal{code: code, text: fmt.Sprintf(format, args...)}
 }
 
+func (no *refusal) send(w http.ResponseWriter) {
+	if no.code == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
+	}
+	if no.tokenFile != "" {
+		w.Header().Set(localtoken.Header, no.tokenFile)
+	}
+	httpjson.Text(w, no.code, no.text)
+}
+
 // currentUsers returns the users, which the caller must not modify.
 func (a *Access) currentUsers() []User {
 	if a.Users == nil {
 		return nil
 	}
 	return a.Users()
+}
+
+// admit is like authorize, but also admits the callers that need no credentials.
+func (a *Access) admit(r *http.Request, need privilege) (caller, *refusal) {
+	who, no := a.authorize(r, need)
+	if no != nil && need.role != Changes && a.admitsAnonymous(r) {
+		return caller{name: "anonymous"}, nil
+	}
+	return who, no
 }
 
 // authorize checks that the caller has the required privilege. It may identify the caller even if
@@ -225,6 +246,15 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 	return &refusal{code: http.StatusUnauthorized, text: text, tokenFile: file}
 }
 
+// nameTokenFile names the file of the local token in the response to a caller who could use it.
+func (a *Access) nameTokenFile(w http.ResponseWriter, r *http.Request, who caller) {
+	if !who.signedIn && a.offersLocalToken(r) {
+		if file := a.LocalToken.File(); file != "" {
+			w.Header().Set(localtoken.Header, file)
+		}
+	}
+}
+
 // offersLocalToken reports whether the response to r may name the file of the local token.
 func (a *Access) offersLocalToken(r *http.Request) bool {
 	if a.LocalToken == nil {
@@ -255,6 +285,24 @@ func (a *Access) admitsAnonymous(r *http.Request) bool {
 			!strings.Contains(id, "/")
 	}
 	return false
+}
+
+// checkBrowser rejects the requests that a page of another site makes a browser send. Plain links
+// to read-only endpoints are allowed, because the linking page cannot read the response.
+func (a *Access) checkBrowser(r *http.Request, need privilege) *refusal {
+	switch {
+	case need == viewConsole:
+		return a.checkHost(r) // authorize does this for the other callers without a credential
+	case need.open, need.role == Reads && r.Header.Get("Origin") == "":
+		return nil
+	}
+	asPost := *r
+	asPost.Method = http.MethodPost // some ZooKeeper commands modify state on GET
+	if new(http.CrossOriginProtection).Check(&asPost) != nil {
+		return refuse(http.StatusForbidden,
+			"cross-origin request rejected: it was sent by a page of another site")
+	}
+	return nil
 }
 
 // checkHost rejects loopback requests whose Host header is not an allowed name for this server.

@@ -54,7 +54,7 @@ func (a testRequest) status(t *testing.T, h http.Handler) (int, string) {
 func guardedHandler(t *testing.T, access *Access) (http.Handler, *bytes.Buffer) {
 	t.Helper()
 	var log bytes.Buffer
-	h := FakeHandler(t, Config{
+	h := FakeHandlerWith(t, Config{
 		Status:  func() Status { return Status{Member: "one", Ready: true} },
 		Members: func(context.Context) ([]MemberStatus, error) { return nil, nil },
 		Left:    func() {},
@@ -62,12 +62,11 @@ func guardedHandler(t *testing.T, access *Access) (http.Handler, *bytes.Buffer) 
 			_, err := io.WriteString(w, "the tree")
 			return err
 		}}.Open,
-		Services: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodPut {
-				w.WriteHeader(http.StatusNoContent) // a renewal
-			}
-		}),
 		Access: access, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	}, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			w.WriteHeader(http.StatusNoContent) // a renewal
+		}
 	})
 	return h, &log
 }
@@ -144,7 +143,9 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 }
 
 func TestCrossOriginChangesAreRejected(t *testing.T) {
-	for name, access := range map[string]*Access{"guarded": {Loopback: "all"}, "remote access": {Strangers: Changes, Loopback: "all"}} {
+	for name, access := range map[string]*Access{
+		"trusted loopback": {Loopback: "all"}, "everybody trusted": {Strangers: Changes, Loopback: "all"},
+	} {
 		h, _ := guardedHandler(t, access)
 		for _, header := range []map[string]string{{"Origin": "http://page.example"},
 			{"Origin": "null"}, {"Origin": "http://localhost:3000"},

@@ -11,10 +11,10 @@ import (
 	"github.com/strata-coord/strata/internal/audit"
 )
 
-// auditChange begins the audit record of a request that needs a role that modifies state. The
-// handler must use the returned writer and request. The returned function logs the record.
-func (h handler) auditChange(
-	w http.ResponseWriter, r *http.Request, who caller, need Role,
+// auditChange begins the audit record of a request that modifies state. The handler must use the
+// returned writer and request. The returned function logs the record.
+func (h *handler) auditChange(
+	w http.ResponseWriter, r *http.Request, who caller, rule auditLevel,
 ) (_ http.ResponseWriter, _ *http.Request, record func()) {
 	began, response := time.Now(), &statusRecorder{ResponseWriter: w, code: http.StatusOK}
 	request := &audit.Request{
@@ -23,11 +23,8 @@ func (h handler) auditChange(
 	}
 	return response, r.WithContext(request.Context(r.Context())), func() {
 		writes, level := request.Finish(), slog.LevelInfo
-		renewsInstance := need == Registers && r.Method == http.MethodPut &&
-			response.code == http.StatusNoContent
-		renewsLock := r.Pattern == "PUT /v1/locks/holder" && response.code == http.StatusOK
-		if (renewsInstance || renewsLock) && len(writes) == 0 {
-			level = slog.LevelDebug // renewals arrive every few seconds
+		if response.code == rule.renewed && len(writes) == 0 {
+			level = slog.LevelDebug
 		}
 		attrs := []slog.Attr{
 			slog.String("who", who.name), slog.String("from", r.RemoteAddr),
@@ -45,6 +42,20 @@ func (h handler) auditChange(
 			"audit: change requested", attrs...)
 	}
 }
+
+// statusRecorder captures the status code of a response for the audit log.
+type statusRecorder struct {
+	http.ResponseWriter
+	code int
+}
+
+func (a *statusRecorder) WriteHeader(code int) {
+	a.code = code
+	a.ResponseWriter.WriteHeader(code)
+}
+
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (a *statusRecorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // Any client can send requests that are denied, so only a limited number of denials is logged in
 // each time window.
@@ -82,7 +93,7 @@ func (l *denialLimiter) allow(host string) (suppressed int, ok bool) {
 // auditDenial logs a rejected request that presented credentials. The user name, who, is empty if
 // the credentials are invalid. The URL's query is not logged, because a client may have put a token
 // there by mistake.
-func (h handler) auditDenial(r *http.Request, who string, denial *refusal) {
+func (h *handler) auditDenial(r *http.Request, who string, denial *refusal) {
 	if r.Header.Get("Authorization") == "" && certificate(r) == nil {
 		return
 	}

@@ -24,25 +24,37 @@ const (
 )
 
 // backupEndpoint returns next, unless backups are disabled.
-func (h handler) backupEndpoint(next http.HandlerFunc) http.HandlerFunc {
+func (h *handler) backupEndpoint(next http.HandlerFunc) http.HandlerFunc {
 	if h.cfg.DisableBackup {
-		return h.unsupported("this member does not allow backups through the admin API")
+		return h.disabled("this member does not allow backups through the admin API")
 	}
 	return next
 }
 
 // restoreEndpoint returns next, unless restores are disabled.
-func (h handler) restoreEndpoint(next http.HandlerFunc) http.HandlerFunc {
+func (h *handler) restoreEndpoint(next http.HandlerFunc) http.HandlerFunc {
 	if h.cfg.DisableRestore {
-		return h.unsupported("this member does not allow restores through the admin API")
+		return h.disabled("this member does not allow restores through the admin API")
 	}
 	return next
+}
+
+// disabled returns a handler that responds with 501, for a feature that the operator has turned
+// off.
+func (h *handler) disabled(reason string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if h.monitor.currentStatus().Role == RoleAgent {
+			httpjson.Error(w, ErrAgent)
+			return
+		}
+		httpjson.Text(w, http.StatusNotImplemented, reason)
+	}
 }
 
 // backup serves GET /v1/backup. With stale=true, it streams the local replica without contacting a
 // quorum. An error before the first byte yields an error status; a later error aborts the
 // connection.
-func (h handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
+func (h *handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
@@ -78,7 +90,7 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 
 // backupStored serves POST /v1/backup/stored. A complete download does not count as a backup,
 // because the client may still fail to verify or store it.
-func (h handler) backupStored(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) backupStored(w http.ResponseWriter, _ *http.Request) {
 	h.monitor.lastBackup.Store(time.Now().Unix())
 	httpjson.Text(w, http.StatusOK, "recorded")
 }
@@ -139,7 +151,7 @@ func restoredJSON(done *coord.Restored) Restored {
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
 // backup of any size. An invalid backup yields status 400.
-func (h handler) restore(w http.ResponseWriter, r *http.Request) {
+func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 	if confirmed(w, r, "restore", "a restore replaces the data of the entire cluster") {
 		done, err := h.runRestore(r)
 		respond(w, restoredJSON(&done), err)
@@ -148,7 +160,7 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 
 // runRestore restores the backup in the body of r. The parameter wait selects the lock holders that
 // it waits for, by default all.
-func (h handler) runRestore(r *http.Request) (done coord.Restored, err error) {
+func (h *handler) runRestore(r *http.Request) (done coord.Restored, err error) {
 	node, err := h.cfg.Node()
 	if err != nil {
 		return done, err

@@ -5,90 +5,107 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
 	"maps"
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
-// aliases maps every name of a ZooKeeper AdminServer command to its canonical name.
-var aliases = map[string]string{
-	"ruok": "ruok", "server_stats": "server_stats", "srvr": "server_stats", "stats": "stats",
-	"stat": "stats", "monitor": "monitor", "mntr": "monitor",
-	"configuration": "configuration", "conf": "configuration", "config": "configuration",
-	"connections": "connections", "cons": "connections",
-	"dirs": "dirs", "dump": "dump", "environment": "environment", "env": "environment",
-	"envi": "environment", "hash": "hash",
-	"get_trace_mask": "get_trace_mask", "gtmk": "get_trace_mask",
-	"set_trace_mask": "set_trace_mask", "stmk": "set_trace_mask",
-	"initial_configuration": "initial_configuration", "icfg": "initial_configuration",
-	"is_read_only": "is_read_only", "isro": "is_read_only",
-	"last_snapshot": "last_snapshot", "lsnp": "last_snapshot", "leader": "leader", "lead": "leader",
-	"observers": "observers", "obsr": "observers",
-	"observer_connection_stat_reset": "observer_connection_stat_reset",
-	"orst":                           "observer_connection_stat_reset",
-	"connection_stat_reset":          "connection_stat_reset", "crst": "connection_stat_reset",
-	"stat_reset": "stat_reset", "srst": "stat_reset",
-	"system_properties": "system_properties", "sysp": "system_properties",
-	"voting_view": "voting_view", "watches": "watches", "wchc": "watches",
-	"watches_by_path": "watches_by_path", "wchp": "watches_by_path",
-	"watch_summary": "watch_summary", "wchs": "watch_summary", "zabstate": "zabstate",
-	"snapshot": "snapshot", "snap": "snapshot", "restore": "restore", "rest": "restore",
+// commands has the privilege of each ZooKeeper AdminServer command, by its canonical name followed
+// by its aliases. A command accepts every method, so some modify state even when they are sent with
+// GET.
+var commands = map[string]privilege{
+	"ruok":                       viewStatus,
+	"server_stats srvr":          viewStatus,
+	"monitor mntr":               viewStatus,
+	"configuration conf config":  viewStatus,
+	"dirs":                       viewStatus,
+	"environment env envi":       viewStatus,
+	"hash":                       viewStatus,
+	"get_trace_mask gtmk":        viewStatus,
+	"initial_configuration icfg": viewStatus,
+	"is_read_only isro":          viewStatus,
+	"last_snapshot lsnp":         viewStatus,
+	"leader lead":                viewStatus,
+	"observers obsr":             viewStatus,
+	"system_properties sysp":     viewStatus,
+	"voting_view":                viewStatus,
+	"watch_summary wchs":         viewStatus,
+	"zabstate":                   viewStatus,
+
+	"stats stat":           inspect,
+	"connections cons":     inspect,
+	"dump":                 inspect,
+	"watches wchc":         inspect,
+	"watches_by_path wchp": inspect,
+	"restore rest":         inspect, // only POST restores, which has its own rows
+	"snapshot snap":        backUp,
+
+	"set_trace_mask stmk":                 administer,
+	"stat_reset srst":                     administer,
+	"connection_stat_reset crst":          administer,
+	"observer_connection_stat_reset orst": administer,
 }
 
-// commandNames returns the sorted canonical names of the AdminServer commands.
-func commandNames() []string { return slices.Compact(slices.Sorted(maps.Values(aliases))) }
+// commandRows returns a row for each name of each command.
+func (h *handler) commandRows() (rows []row) {
+	for _, names := range slices.Sorted(maps.Keys(commands)) {
+		canonical, _, _ := strings.Cut(names, " ")
+		serve := func(w http.ResponseWriter, r *http.Request) { h.serveCommand(w, r, canonical) }
+		access, audit, in := commands[names], unaudited, anyInput
+		if access.permitsChanges() {
+			audit, in = audited, input{Command: true}
+		}
+		for name := range strings.FieldsSeq(names) {
+			rows = append(rows, row{"/commands/" + name, access, immediate, operator, audit, serve, in, ""})
+		}
+	}
+	return rows
+}
 
-func (h handler) commandList(w http.ResponseWriter, _ *http.Request) {
+func commandList(w http.ResponseWriter, _ *http.Request) {
 	var b bytes.Buffer
-	for _, name := range commandNames() {
-		name = html.EscapeString(name)
+	for _, names := range slices.Sorted(maps.Keys(commands)) {
+		name, _, _ := strings.Cut(names, " ")
 		fmt.Fprintf(&b, "<a href=\"/commands/%s\">%s</a>\n<br/>\n", name, name)
 	}
 	httpjson.Send(w, http.StatusOK, "text/html; charset=utf-8", b.Bytes())
 }
 
-// serveCommand runs an AdminServer command. As in ZooKeeper, a command that fails still has status
-// 200, and reports the failure in the "error" field.
-func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
-	requested := r.PathValue("name")
-	name, known := aliases[requested]
+func (h *handler) unknownCommand(w http.ResponseWriter, r *http.Request) {
+	name := r.PathValue("name")
+	h.sendCommand(w, http.StatusOK, name, nil, fmt.Errorf("Unknown command: %s", name))
+}
+
+var errCommandDisabled = errors.New("this AdminServer command is disabled on this server")
+
+// serveCommand runs the AdminServer command with the given canonical name. As in ZooKeeper, a
+// command that fails still has status 200, and reports the failure in the "error" field.
+func (h *handler) serveCommand(w http.ResponseWriter, r *http.Request, name string) {
 	switch {
 	case name == "snapshot" && (h.isAgent() || h.cfg.DisableBackup),
 		name == "restore" && (h.isAgent() || h.cfg.DisableRestore):
-		h.sendCommand(w, http.StatusServiceUnavailable, name, nil,
-			errors.New("this AdminServer command is disabled on this server"))
+		h.sendCommand(w, http.StatusServiceUnavailable, name, nil, errCommandDisabled)
 		return
 	case name == "snapshot" && r.URL.Query().Get("streaming") != "false":
 		h.withNode(h.backup)(w, r)
 		return
-	case name == "restore" && r.Method == http.MethodPost:
-		h.restoreCommand(w, r)
-		return
-	}
-	var err error
-	var fields json.Marshaler
-	switch {
-	case !known:
-		name, err = requested, fmt.Errorf("Unknown command: %s", requested)
 	case name == "dump":
 		// On a quarantined member, the sessions would appear to own no ephemeral znodes.
 		if s := h.cfg.Status(); s.Quarantined() && !s.Ready {
-			err = errors.New(s.Reason)
-			break
+			h.sendCommand(w, http.StatusOK, name, nil, errors.New(s.Reason))
+			return
 		}
-		fallthrough
-	default:
-		fields, err = h.cfg.Command(name, r.URL.Query().Get)
 	}
+	fields, err := h.cfg.Command(name, r.URL.Query().Get)
 	h.sendCommand(w, http.StatusOK, name, fields, err)
 }
 
 // sendCommand sends the result of a command, or the error with which it has failed.
-func (h handler) sendCommand(
+func (h *handler) sendCommand(
 	w http.ResponseWriter, code int, name string, fields json.Marshaler, failed error,
 ) {
 	body, encodeErr := commandBody(name, fields, failed)
@@ -103,7 +120,11 @@ func (h handler) sendCommand(
 
 // restoreCommand serves the AdminServer's restore command, whose body is a backup. The required
 // content type matches ZooKeeper's, and browsers cannot send it cross-origin without a preflight.
-func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
+func (h *handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
+	if h.isAgent() || h.cfg.DisableRestore {
+		h.sendCommand(w, http.StatusServiceUnavailable, "restore", nil, errCommandDisabled)
+		return
+	}
 	if r.Header.Get("Content-Type") != "application/octet-stream" {
 		h.sendCommand(w, http.StatusBadRequest, "restore", nil, errNoStream)
 		return

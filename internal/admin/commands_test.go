@@ -58,7 +58,8 @@ func TestCommandsUseZooKeeperJSONFormat(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/commands", nil))
 	list := w.Body.String()
-	for _, name := range aliases {
+	for names := range commands {
+		name, _, _ := strings.Cut(names, " ")
 		if !strings.Contains(list, `<a href="/commands/`+name+`">`+name+"</a>\n<br/>\n") {
 			t.Errorf("the list lacks %s: %s", name, list)
 		}

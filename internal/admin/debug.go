@@ -69,7 +69,7 @@ func (m *Millis) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-func (h handler) debug(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) debug(w http.ResponseWriter, _ *http.Request) {
 	s := h.monitor.currentStatus()
 	d := Debug{
 		Time: time.Now(), Hangs: append([]string{}, s.Hangs...), Picture: h.monitor.goroutineDump(),
@@ -98,7 +98,7 @@ const (
 )
 
 // profileList serves the list of available runtime profiles.
-func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) profileList(w http.ResponseWriter, _ *http.Request) {
 	text := "profile?seconds=30  CPU profile\ntrace?seconds=1  Go execution trace\n"
 	for _, p := range pprof.Profiles() {
 		text += fmt.Sprintf("%s  %d\n", p.Name(), p.Count())
@@ -108,7 +108,7 @@ func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
 
 // profile serves /debug/pprof/NAME. It avoids net/http/pprof, because importing that package would
 // expose the profiles without authentication on the application's default mux.
-func (h handler) profile(w http.ResponseWriter, r *http.Request) {
+func (h *handler) profile(w http.ResponseWriter, r *http.Request) {
 	name, q := r.PathValue("name"), r.URL.Query()
 	seconds, err := strconv.Atoi(cmp.Or(q.Get("seconds"), "0"))
 	if err != nil || seconds < 0 || seconds > maxProfileSeconds {
@@ -146,7 +146,7 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 
 // sampleContention enables mutex or block profiling for the given time. It returns false if another
 // request is already sampling.
-func (h handler) sampleContention(ctx context.Context, name string, seconds int) bool {
+func (h *handler) sampleContention(ctx context.Context, name string, seconds int) bool {
 	if !h.monitor.measuring.TryLock() {
 		return false
 	}
@@ -164,7 +164,7 @@ func (h handler) sampleContention(ctx context.Context, name string, seconds int)
 }
 
 // recordProfile records a CPU profile or an execution trace and streams it to the client.
-func (h handler) recordProfile(w http.ResponseWriter, r *http.Request, name string, seconds int) {
+func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, name string, seconds int) {
 	start, stop := pprof.StartCPUProfile, pprof.StopCPUProfile
 	seconds = cmp.Or(seconds, 30)
 	if name == "trace" {
@@ -183,7 +183,7 @@ func (h handler) recordProfile(w http.ResponseWriter, r *http.Request, name stri
 	stop()
 }
 
-func (h handler) profileHeader(w http.ResponseWriter, name string, text bool) {
+func (h *handler) profileHeader(w http.ResponseWriter, name string, text bool) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if text {

@@ -7,21 +7,55 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"net/http/httptest"
 	"reflect"
+	"regexp"
 	"testing"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 )
 
 // FakeHandler returns the handler for cfg, whose unset fields describe an idle process without a
-// node. By default, every caller has the role Changes.
+// node. By default, every caller has the role Changes. The endpoints of package httpapi do nothing.
 func FakeHandler(t *testing.T, cfg Config) http.Handler {
 	t.Helper()
-	h, err := Handler(withFakes(cfg))
+	return FakeHandlerWith(t, cfg, func(http.ResponseWriter, *http.Request) {})
+}
+
+// inHTTPAPI matches the patterns of the operators' endpoints that package httpapi serves.
+var inHTTPAPI = regexp.MustCompile(`/v1/traffic|/v1/limits|^GET /v1/sessions`)
+
+// FakeHandlerWith is like FakeHandler, but serve replaces the handlers of package httpapi.
+func FakeHandlerWith(t *testing.T, cfg Config, serve http.HandlerFunc) http.Handler {
+	t.Helper()
+	h, err := newHandler(withFakes(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h
+	rows := h.rows()
+	for i, e := range rows {
+		if e.rate != operator || inHTTPAPI.MatchString(e.pattern) {
+			rows[i].serve = serve
+		}
+	}
+	routed, err := h.route(rows)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return routed
+}
+
+// NewLimits returns rate limits that delay at most maxHeld requests, and refuse the others.
+func NewLimits(maxHeld int) *httpapi.Limits {
+	limits, log := new(httpapi.Limits), slog.New(slog.DiscardHandler)
+	limits.Init(httpapi.NewTraffic(0, log), maxHeld, log)
+	return limits
+}
+
+// ExampleRequest returns a request for e, with "x" for each wildcard.
+func (e Endpoint) ExampleRequest() *http.Request {
+	return httptest.NewRequest(e.Method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(e.Path, "x"), nil)
 }
 
 func withFakes(cfg Config) Config {
@@ -39,6 +73,9 @@ func withFakes(cfg Config) Config {
 		Members:  func(context.Context) ([]MemberStatus, error) { return nil, ErrAgent },
 		Overview: func(context.Context) (Overview, error) { return Overview{}, ErrAgent },
 
+		Services:    new(httpapi.Services),
+		Limits:      NewLimits(0),
+		TakePlace:   func(http.ResponseWriter, *http.Request) (func(), error) { return func() {}, nil },
 		Connections: 1024,
 		UploadBytes: func() int64 { return math.MaxInt64 },
 		Access:      &Access{Strangers: Changes, Loopback: "all"},

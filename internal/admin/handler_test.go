@@ -33,7 +33,10 @@ func leaderStatus() admin.Status {
 
 func serve(t *testing.T, cfg admin.Config) *httptest.Server {
 	t.Helper()
-	h := admin.FakeHandler(t, cfg)
+	return listen(t, admin.FakeHandler(t, cfg))
+}
+
+func listen(t *testing.T, h http.Handler) *httptest.Server {
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
 	return s

@@ -34,7 +34,7 @@ func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 		}
 		var log admin.Log
 		logger := log.Over(slog.New(slog.NewTextHandler(io.Discard, nil)))
-		h := admin.FakeHandler(t, admin.Config{
+		h := admin.FakeHandlerWith(t, admin.Config{
 			Status:  func() admin.Status { blockIfStalled(); return leaderStatus() },
 			Ready:   func() error { blockIfStalled(); return nil },
 			Traffic: func() admin.Traffic { blockIfStalled(); return admin.Traffic{Received: 5} },
@@ -45,10 +45,9 @@ func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
 				return []coord.Hang{{What: "the tree is locked", For: 3 * time.Second,
 					In: "admin_test.TestDiagnosticsRespondWhileMemberIsStalled.func1.1"}}
 			},
-			Disk:     func() *admin.Disk { blockIfStalled(); return &admin.Disk{Dir: "/data"} },
-			Services: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { blockIfStalled() }),
-			Log:      &log, Connections: 16, Logger: logger,
-		})
+			Disk: func() *admin.Disk { blockIfStalled(); return &admin.Disk{Dir: "/data"} },
+			Log:  &log, Connections: 16, Logger: logger,
+		}, func(http.ResponseWriter, *http.Request) { blockIfStalled() })
 		if code, body, _ := timedGet(h, "/v1/status"); code != 200 || strings.Contains(body, "hangs") {
 			t.Fatalf("status of a healthy member = %d %s, want 200 without hangs", code, body)
 		}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api/httpinput"
 )
 
 // sendInput sends a request to an endpoint like "PUT /v1/limits". The extra is a query, or a
@@ -28,23 +27,16 @@ func sendInput(t *testing.T, h http.Handler, endpoint, extra string) *httptest.R
 	return w
 }
 
-// bareHandler returns a handler without callbacks, in which a request that reaches its endpoint
-// usually gets status 501.
-func bareHandler(t *testing.T) http.Handler {
-	t.Helper()
-	h := FakeHandler(t, Config{Status: func() Status { return Status{} }})
-	return h
-}
-
-// The handlers of configuration and services route and check their own requests.
-func TestEveryEndpointRefusesUnknownParameters(t *testing.T) {
-	h := bareHandler(t)
-	for endpoint := range httpinput.Endpoints() {
-		if strings.Contains(endpoint, "/v1/config/") || strings.Contains(endpoint, "/v1/services/") {
+func TestEveryEndpointBelowV1RefusesUnknownParameters(t *testing.T) {
+	h := FakeHandler(t, Config{})
+	for _, e := range Endpoints() {
+		if !strings.HasPrefix(e.Path, "/v1/") {
 			continue
 		}
+		endpoint := e.Method + " " + e.Path
 		for _, endpoint := range []string{endpoint, strings.Replace(endpoint, "GET ", "HEAD ", 1)} {
-			if w := sendInput(t, h, endpoint, "dry_run=true"); !strings.Contains(w.Body.String(), `"dry_run"`) {
+			w := sendInput(t, h, endpoint, "dry_run=true")
+			if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `"dry_run"`) {
 				t.Errorf("%s?dry_run=true = %d %s, want a refusal of the parameter", endpoint, w.Code, w.Body)
 			}
 			if w := sendInput(t, h, endpoint, "_=17"); strings.Contains(w.Body.String(), "parameter") {
@@ -54,8 +46,24 @@ func TestEveryEndpointRefusesUnknownParameters(t *testing.T) {
 	}
 }
 
+func TestRefusalOfFamiliarParameterNamesItsEquivalent(t *testing.T) {
+	h := FakeHandler(t, Config{})
+	for _, c := range []struct{ endpoint, query, want string }{
+		{"GET /v1/services/api", "version=2", "meta=version="},
+		{"GET /v1/services/api", "passing", `"ready"`},
+		{"PUT /v1/services/api/a", "ttl=5s", "in the body"},
+		{"GET /v1/http_sd", "tag=a", "meta=KEY=VALUE"},
+		{"PUT /v1/config/value", "cas=1", "seen=VERSION"},
+		{"POST /v1/restore", "path=/a", "/v1/restore/subtree"},
+	} {
+		if w := sendInput(t, h, c.endpoint, c.query); !strings.Contains(w.Body.String(), c.want) {
+			t.Errorf("%s?%s = %d %s, want the hint %s", c.endpoint, c.query, w.Code, w.Body, c.want)
+		}
+	}
+}
+
 func TestProbesAndCommandsIgnoreUnknownParameters(t *testing.T) {
-	h := bareHandler(t)
+	h := FakeHandler(t, Config{})
 	for _, endpoint := range []string{"GET /", "GET /healthz", "OPTIONS /healthz", "GET /metrics",
 		"GET /commands", "POST /commands/ruok", "GET /commands/stat_reset"} {
 		if w := sendInput(t, h, endpoint, "verbose&module=a"); w.Code != http.StatusOK {
@@ -65,7 +73,7 @@ func TestProbesAndCommandsIgnoreUnknownParameters(t *testing.T) {
 }
 
 func TestChangingCommandsRefuseRestrictions(t *testing.T) {
-	h := bareHandler(t)
+	h := FakeHandler(t, Config{})
 	for _, endpoint := range []string{"POST /commands/restore", "GET /commands/srst", "POST /commands/stmk"} {
 		for _, extra := range []string{"dry=true", "Dry_Run=1", "seen=0", "path=/a", "a=1;dry=1", "If-Match:*"} {
 			method, _, _ := strings.Cut(endpoint, " ")

@@ -22,25 +22,35 @@ type MemberStatus struct {
 }
 
 // members serves GET /v1/members.
-func (h handler) members(w http.ResponseWriter, r *http.Request) {
+func (h *handler) members(w http.ResponseWriter, r *http.Request) {
 	list, err := h.cfg.Members(r.Context())
 	respond(w, list, err)
 }
 
-// changeMember implements POST /v1/members/{name}.
-func changeMember(r *http.Request, node Node) error {
-	change := coord.MemberChange(r.URL.Query().Get("change"))
-	return node.ChangeMember(r.Context(), r.PathValue("name"), change, httpinput.Bool(r, "force"))
+// changeMember serves POST /v1/members/{name}.
+func (h *handler) changeMember(w http.ResponseWriter, r *http.Request) {
+	op := operation{confirm: "members", effect: "this request changes the cluster membership", done: "done"}
+	h.operate(w, r, op, func(node Node) error {
+		change := coord.MemberChange(r.URL.Query().Get("change"))
+		return node.ChangeMember(r.Context(), r.PathValue("name"), change, httpinput.Bool(r, "force"))
+	})
 }
 
-// leave implements POST /v1/leave.
-func (h handler) leave(r *http.Request, node Node) error {
-	err := node.Leave(r.Context(), httpinput.Bool(r, "force"))
-	switch {
-	case err == nil:
-		h.cfg.Left()
-	case errors.Is(err, tiers.ErrNewConfigNoQuorum):
-		err = fmt.Errorf("%w; remove permanently lost members with \"strata members remove NAME\"; if the other voters are only slow to respond, use --force to leave anyway", err)
+// leave serves POST /v1/leave. Its confirmation includes the member's name, so that a misdirected
+// request cannot affect the wrong member.
+func (h *handler) leave(w http.ResponseWriter, r *http.Request) {
+	op := operation{
+		confirm: "leave " + h.monitor.currentStatus().Member, done: "left",
+		effect: "leaving permanently removes this member from its cluster and stops it",
 	}
-	return err
+	h.operate(w, r, op, func(node Node) error {
+		err := node.Leave(r.Context(), httpinput.Bool(r, "force"))
+		switch {
+		case err == nil:
+			h.cfg.Left()
+		case errors.Is(err, tiers.ErrNewConfigNoQuorum):
+			err = fmt.Errorf("%w; remove permanently lost members with \"strata members remove NAME\"; if the other voters are only slow to respond, use --force to leave anyway", err)
+		}
+		return err
+	})
 }

@@ -3,10 +3,14 @@ package admin
 import (
 	"cmp"
 	"errors"
+	"log/slog"
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/strata-coord/strata/coord"
 )
@@ -234,9 +238,15 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-// newRegistry creates a separate registry for each handler, because one process may run several
-// members.
-func newRegistry(d *monitor) (*prometheus.Registry, error) {
+// These limits keep scrapes from piling up if an application's metrics collector blocks.
+const (
+	maxScrapes    = 16
+	scrapeTimeout = 10 * time.Second
+)
+
+// newMetricsHandler returns the handler of /metrics. It has its own registry, because one process
+// may run several members.
+func newMetricsHandler(d *monitor) (http.HandlerFunc, error) {
 	r := prometheus.NewRegistry()
 	errs := []error{
 		r.Register(collectors.NewGoCollector()),
@@ -248,5 +258,8 @@ func newRegistry(d *monitor) (*prometheus.Registry, error) {
 			errs = append(errs, d.cfg.Registerer.Register(c))
 		}
 	}
-	return r, errors.Join(errs...)
+	return promhttp.HandlerFor(r, promhttp.HandlerOpts{
+		ErrorLog:            slog.NewLogLogger(d.cfg.Logger.Handler(), slog.LevelWarn),
+		MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout,
+	}).ServeHTTP, errors.Join(errs...)
 }

@@ -45,13 +45,13 @@ var ErrAgent = httpjson.WithStatus(http.StatusNotImplemented,
 	errors.New("this is an agent: send the request to a member"))
 
 // isAgent reports whether the process will never have a [Node].
-func (h handler) isAgent() bool {
+func (h *handler) isAgent() bool {
 	_, err := h.cfg.Node()
 	return errors.Is(err, ErrAgent)
 }
 
 // requireNode responds with ErrAgent instead of calling next if the process has no [Node].
-func (h handler) requireNode(next http.HandlerFunc) http.HandlerFunc {
+func (h *handler) requireNode(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if h.isAgent() {
 			httpjson.Error(w, ErrAgent)
@@ -62,7 +62,7 @@ func (h handler) requireNode(next http.HandlerFunc) http.HandlerFunc {
 }
 
 // withNode passes the open node to next. It responds with an error while there is none.
-func (h handler) withNode(next func(http.ResponseWriter, *http.Request, Node)) http.HandlerFunc {
+func (h *handler) withNode(next func(http.ResponseWriter, *http.Request, Node)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		node, err := h.cfg.Node()
 		if err != nil {

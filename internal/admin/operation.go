@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -13,34 +14,36 @@ const confirmHeader = "Strata-Confirm"
 // operation declares a destructive change to the cluster that returns no data.
 type operation struct {
 	confirm string // the required value of confirmHeader
-	// confirmMember appends the member's name to confirm, so that a misdirected request cannot
-	// affect the wrong member.
-	confirmMember bool
-	effect        string // why the operation needs a confirmation
-	done          string // the response on success
-	run           func(*http.Request, Node) error
+	effect  string // why the operation needs a confirmation
+	done    string // the response on success
 }
 
-// operation returns the endpoint for op, which requires the role Changes.
-func (h handler) operation(pattern string, op operation) path {
-	return operators(pattern, always(administer), h.requireNode(func(w http.ResponseWriter, r *http.Request) {
-		want := op.confirm
-		if op.confirmMember {
-			want += " " + h.monitor.currentStatus().Member
-		}
-		if !confirmed(w, r, want, op.effect) {
-			return
-		}
-		node, err := h.cfg.Node()
-		if err == nil {
-			err = op.run(r, node)
-		}
-		if err != nil {
-			httpjson.Text(w, http.StatusConflict, err.Error())
-			return
-		}
-		httpjson.Text(w, http.StatusOK, op.done)
-	}))
+// operate calls run if r confirms op, and sends the result.
+func (h *handler) operate(w http.ResponseWriter, r *http.Request, op operation, run func(Node) error) {
+	node, err := h.cfg.Node()
+	if errors.Is(err, ErrAgent) {
+		httpjson.Error(w, err)
+		return
+	}
+	if !confirmed(w, r, op.confirm, op.effect) {
+		return
+	}
+	if err == nil {
+		err = run(node)
+	}
+	if err != nil {
+		httpjson.Text(w, http.StatusConflict, err.Error())
+		return
+	}
+	httpjson.Text(w, http.StatusOK, op.done)
+}
+
+// finalize serves POST /v1/finalize.
+func (h *handler) finalize(w http.ResponseWriter, r *http.Request) {
+	op := operation{
+		confirm: "finalize", effect: "a finalized migration cannot be rolled back to ZooKeeper", done: "done",
+	}
+	h.operate(w, r, op, func(node Node) error { return node.FinalizeMigration(r.Context()) })
 }
 
 // confirmed reports whether r's confirmHeader is want. If not, it rejects r and states the effect.

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"embed"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -18,7 +19,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 
 // serveConsole serves the console's static files. They need no authorization because they contain
 // no cluster data: the console fetches that with the user's own credentials.
-func (h handler) serveConsole(w http.ResponseWriter, r *http.Request) {
+func serveConsole(w http.ResponseWriter, r *http.Request) {
 	for name, value := range map[string]string{
 		"Content-Security-Policy":      policy,
 		"X-Frame-Options":              "DENY",
@@ -34,7 +35,7 @@ func (h handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 }
 
 // disk serves the member's Disk as JSON, or null if it is currently unknown.
-func (h handler) disk(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) disk(w http.ResponseWriter, _ *http.Request) {
 	d, hangs := h.monitor.disk.get()
 	if hangs > 0 {
 		d = nil
@@ -42,11 +43,30 @@ func (h handler) disk(w http.ResponseWriter, _ *http.Request) {
 	httpjson.WriteIndented(w, d)
 }
 
-// root serves the console to browsers, and a list of endpoints to other clients.
-func (h handler) root(w http.ResponseWriter, r *http.Request) {
-	if strings.Contains(r.Header.Get("Accept"), "text/html") {
-		h.requireAllowedHost(http.HandlerFunc(h.serveConsole)).ServeHTTP(w, r)
+// root serves the console to browsers, and the index of the endpoints to other clients.
+func (h *handler) root(w http.ResponseWriter, r *http.Request) {
+	if wantsConsole(r) {
+		serveConsole(w, r)
 		return
 	}
-	h.guarded(viewStatus, h.index, w, r)
+	var index strings.Builder
+	index.WriteString("strata")
+	for _, s := range h.table() {
+		fmt.Fprintf(&index, "\n\n%s:", s.title)
+		for _, e := range s.rows {
+			if e.doc != "" {
+				method, path := e.methodAndPath()
+				fmt.Fprintf(&index, "\n  %-7s %-36s %s", method, path, summarize(e.doc))
+			}
+		}
+	}
+	httpjson.Text(w, http.StatusOK, index.String())
+}
+
+func wantsConsole(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
+
+// summarize returns the first sentence of a row's description, which must contain no link.
+func summarize(doc string) string {
+	first, _, _ := strings.Cut(doc, ". ")
+	return strings.ReplaceAll(strings.TrimSuffix(first, "."), "`", "")
 }

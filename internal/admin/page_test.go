@@ -65,14 +65,13 @@ func TestConsoleActionsAreAuthorizedAndAudited(t *testing.T) {
 		}
 	})
 	token := func(name string) string { return name + strings.Repeat("x", 16) }
-	s := serve(t, admin.Config{Status: leaderStatus, Tree: echoUser, Services: echoUser,
-		Locks:  echoUser,
+	s := listen(t, admin.FakeHandlerWith(t, admin.Config{Status: leaderStatus,
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Access: &admin.Access{Users: func() []admin.User {
 			return []admin.User{{Name: "ann", Role: admin.Changes, Token: token("ann")},
 				{Name: "bob", Role: admin.BacksUp, Token: token("bob")},
 				{Name: "app", Role: admin.Registers, Token: token("app")}}
-		}}})
+		}}}, echoUser))
 	for _, x := range []struct {
 		user, method, path, origin string
 		code                       int

@@ -8,9 +8,12 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpinput"
 )
 
-// prepareStop implements POST /v1/prepare-stop.
-func prepareStop(r *http.Request, node Node) error {
-	return node.PrepareStopWith(r.Context(), coord.StopOptions{Demote: httpinput.Bool(r, "demote")})
+// prepareStop serves POST /v1/prepare-stop.
+func (h *handler) prepareStop(w http.ResponseWriter, r *http.Request) {
+	op := operation{confirm: "prepare-stop", effect: "this member may give up its vote", done: "ready to stop"}
+	h.operate(w, r, op, func(node Node) error {
+		return node.PrepareStopWith(r.Context(), coord.StopOptions{Demote: httpinput.Bool(r, "demote")})
+	})
 }
 
 // stopWarnings returns the entries of Status.Warnings for planned stops.

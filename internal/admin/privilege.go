@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// privilege is what an endpoint requires of its caller. The table in paths.go gives each endpoint
-// the least privilege that protects its data. The zero value denies every caller.
+// privilege is what an endpoint requires of its caller. The table gives each endpoint the least
+// privilege that protects its data.
 //
 // Most privileges are just a role. Two properties refine that, because some endpoints apply ACLs
 // and others cannot:
@@ -20,9 +20,16 @@ type privilege struct {
 	role      Role
 	local     bool // by default, loopback callers need no credential
 	operators bool // see caller.isOperator
+
+	open    bool // the caller is not identified, and needs no role
+	console bool // browsers get the console, whose static files need only an allowed Host header
 }
 
 var (
+	anybody     = privilege{open: true}
+	viewConsole = privilege{open: true, console: true}
+	viewRoot    = privilege{role: Reads, local: true, console: true}
+
 	viewStatus = privilege{role: Reads, local: true} // also the lists that follow ACLs
 	register   = privilege{role: Registers, local: true}
 	readData   = privilege{role: App, local: true}
@@ -35,6 +42,19 @@ var (
 	backUp     = privilege{role: BacksUp}
 	administer = privilege{role: Changes}
 )
+
+// of returns the privilege that the request r requires.
+func (p privilege) of(r *http.Request) privilege {
+	if p == viewRoot && wantsConsole(r) {
+		return viewConsole
+	}
+	return p
+}
+
+// permitsChanges reports whether p is the privilege of an endpoint that modifies state.
+func (p privilege) permitsChanges() bool {
+	return p.role == Registers || p.role == Writer || p.role == Changes
+}
 
 // admits reports whether the role of c grants p.
 func (p privilege) admits(c caller) bool {
@@ -50,25 +70,4 @@ func (p privilege) requirement() string {
 		return fmt.Sprintf("%q or %q", App, BacksUp)
 	}
 	return fmt.Sprintf("%q", p.role)
-}
-
-// commandPrivilege returns the privilege that an AdminServer command requires. Some commands modify
-// state even when they are sent with GET. A command that is not listed is for operators.
-func commandPrivilege(r *http.Request) privilege {
-	switch aliases[r.PathValue("name")] {
-	case "", // the response only says that the command is unknown
-		"ruok", "server_stats", "monitor", "configuration", "dirs", "environment", "hash",
-		"get_trace_mask", "initial_configuration", "is_read_only", "last_snapshot", "leader",
-		"observers", "system_properties", "voting_view", "watch_summary", "zabstate":
-		return viewStatus
-	case "snapshot":
-		return backUp
-	case "restore":
-		if r.Method == http.MethodPost {
-			return administer
-		}
-	case "set_trace_mask", "stat_reset", "connection_stat_reset", "observer_connection_stat_reset":
-		return administer
-	}
-	return inspect
 }

@@ -10,7 +10,7 @@ import (
 
 // readyz serves the readiness probe, which responds with 200 if the process serves clients. The
 // query for=discovery or for=reads selects a weaker condition, and for=quorum a stronger one.
-func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
+func (h *handler) readyz(w http.ResponseWriter, r *http.Request) {
 	condition := r.URL.Query().Get("for")
 	switch condition {
 	case "", "discovery", "reads", "quorum":

@@ -6,12 +6,10 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/admin/httpapi"
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,46 +18,41 @@ const closeTimeout = time.Second
 
 var errRevoked = errors.New("the caller's permissions were revoked during the request")
 
-// isStream reports whether the response to r continues until the client disconnects.
-func isStream(r *http.Request) bool {
-	return r.URL.Path == "/v1/traffic/requests" ||
-		r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-}
-
-// respondsLate reports whether r waits, for up to minutes, before its response starts.
-func respondsLate(r *http.Request) bool {
-	return longpoll.Requested(r) || r.URL.Path == "/v1/limits/trial" ||
-		r.URL.Path == "/v1/limits/cluster/trial" || r.Pattern == "POST /v1/locks/holder"
-}
-
-// serveReauthorized calls next, and authorizes the request again when the response starts, and
-// after each change of the users. Otherwise a user who is removed or demoted meanwhile would
-// receive data that was written afterward. If it returns a refusal and started is false, it has
-// sent nothing.
-func (h handler) serveReauthorized(
-	need privilege, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
-) (no *refusal, started bool) {
-	gated := &gatedWriter{ResponseWriter: w, monitor: h.users, authorize: func() *refusal {
-		now, no := h.admit(r, need)
+// reauthorize authorizes a request again when its response starts, and after each change of the
+// users. Otherwise a user who is removed or demoted meanwhile would receive data that was written
+// afterward. The handler must use the returned writer and request. After the handler, finish sends
+// any refusal, unless the response has started.
+func (h *handler) reauthorize(
+	w http.ResponseWriter, r *http.Request, need privilege, kind kind,
+) (_ http.ResponseWriter, _ *http.Request, finish func()) {
+	who := httpapi.CallerOf(r)
+	gated := &gatedWriter{ResponseWriter: w, monitor: &h.users, authorize: func() *refusal {
+		now, no := h.cfg.Access.admit(r, need)
 		lost := func(id tiers.Identity) bool { return !slices.Contains(now.identities, id) }
-		if no == nil && slices.ContainsFunc(httpapi.CallerOf(r).Identities, lost) {
+		if no == nil && slices.ContainsFunc(who.Identities, lost) {
 			return refuse(http.StatusForbidden,
 				"the permissions of user %s have changed during the request: repeat it", now.name)
 		}
 		return no
 	}}
 	header := w.Header().Clone()
-	if isStream(r) {
-		gated.serveStream(next, r)
-	} else {
-		next(gated, r)
+	watched, stop := r, func() {}
+	if kind == stream {
+		watched, stop = gated.watchStream(r)
 	}
 
-	if gated.refused != nil && !gated.started { // drop the headers of the discarded response
-		clear(w.Header())
-		maps.Copy(w.Header(), header)
+	return gated, watched, func() {
+		stop()
+		if gated.refused == nil {
+			return
+		}
+		h.auditDenial(r, who.Name, gated.refused)
+		if !gated.started {
+			clear(w.Header()) // drop the headers of the discarded response
+			maps.Copy(w.Header(), header)
+			gated.refused.send(w)
+		}
 	}
-	return gated.refused, gated.started
 }
 
 // gatedWriter passes a response on only while authorize permits that. A refusal is final.
@@ -74,13 +67,11 @@ type gatedWriter struct {
 	refused *refusal
 }
 
-// serveStream calls next, and cancels its request after a refusal. An idle stream would otherwise
-// keep its connection, and its share of the limit on streams.
-func (g *gatedWriter) serveStream(next http.HandlerFunc, r *http.Request) {
+// watchStream returns a copy of r that is canceled after a refusal. An idle stream would otherwise
+// keep its connection, and its share of the limit on streams. The caller must call stop.
+func (g *gatedWriter) watchStream(r *http.Request) (_ *http.Request, stop func()) {
 	var monitor sync.WaitGroup
-	defer monitor.Wait()
 	ctx, cancel := context.WithCancelCause(r.Context())
-	defer cancel(nil)
 	monitor.Go(func() {
 		// Take the snapshot first, so that a change during the check ends the wait.
 		for seen := g.monitor.snapshot(); g.permitted(false); seen = g.monitor.snapshot() {
@@ -93,7 +84,10 @@ func (g *gatedWriter) serveStream(next http.HandlerFunc, r *http.Request) {
 		_ = control.SetWriteDeadline(time.Now().Add(closeTimeout))
 		cancel(errRevoked)
 	})
-	next(g, r.WithContext(ctx))
+	return r.WithContext(ctx), func() {
+		cancel(nil)
+		monitor.Wait()
+	}
 }
 
 // permitted reports whether the response may continue. If sends is set, the caller then passes on

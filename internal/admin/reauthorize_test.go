@@ -41,13 +41,13 @@ func TestLongPollIsAuthorizedAgainBeforeItsResponse(t *testing.T) {
 					Write: func(w io.Writer) error { _, err := io.WriteString(w, secret); return err },
 				})
 			})
-			s := serve(t, admin.Config{Status: leaderStatus, Configuration: poll, Services: poll, Limits: poll,
+			s := listen(t, admin.FakeHandlerWith(t, admin.Config{Status: leaderStatus,
 				Access: &admin.Access{
 					Users: func() []admin.User { return []admin.User{user} },
 					Identities: func(u admin.User) []tiers.Identity {
 						return []tiers.Identity{{Scheme: "x509", ID: u.Role.String()}}
 					},
-				}})
+				}}, poll))
 
 			r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, s.URL+c.target, nil)
 			r.Header.Set("Authorization", "Bearer "+token)
@@ -102,13 +102,13 @@ func TestStreamIsAuthorizedAgainWhenUsersChange(t *testing.T) {
 						}
 						retry.Sleep(r.Context(), time.Minute)
 					})
-					h := admin.FakeHandler(t, admin.Config{Status: leaderStatus, Requests: stream, Services: stream,
+					h := admin.FakeHandlerWith(t, admin.Config{Status: leaderStatus,
 						Access: &admin.Access{
 							Users: func() []admin.User { return *users.Load() },
 							Identities: func(u admin.User) []tiers.Identity {
 								return []tiers.Identity{{Scheme: "x509", ID: u.Role.String()}}
 							},
-						}})
+						}}, stream)
 
 					r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one"+target, nil)
 					r.Header.Set("Authorization", "Bearer "+token)
@@ -131,12 +131,11 @@ func TestIdleStreamsShareTheCheckOfUsers(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const streams, seconds = 20, 10
 		var checks atomic.Int64
-		h := admin.FakeHandler(t, admin.Config{Status: leaderStatus,
-			Services: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),
+		h := admin.FakeHandlerWith(t, admin.Config{Status: leaderStatus,
 			Access: &admin.Access{Users: func() []admin.User {
 				checks.Add(1)
 				return []admin.User{{Name: "ann", Role: admin.Reads, Token: "token-of-16-letters"}}
-			}}})
+			}}}, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 		for range streams {
 			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one/v1/services/api", nil)
 			r.Header.Set("Authorization", "Bearer token-of-16-letters")

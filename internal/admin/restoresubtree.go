@@ -15,7 +15,7 @@ import (
 
 // restoreSubtree serves POST /v1/restore/subtree. It has its own path and confirmation, so that
 // a lost parameter cannot turn the request into a restore of the whole tree.
-func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request, node Node) {
+func (h *handler) restoreSubtree(w http.ResponseWriter, r *http.Request, node Node) {
 	options := api.SubtreeOptions{Path: r.URL.Query().Get("path"),
 		DryRun: httpinput.Bool(r, "dry-run"), Overwrite: httpinput.Bool(r, "overwrite")}
 	if options.Path == "" {

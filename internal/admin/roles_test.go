@@ -2,15 +2,15 @@ package admin
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// endpointsByRoles lists every endpoint under the callers that may use it, so that a new route or
-// role needs a decision here. Two callers have no credential: "local" connects over loopback with
-// default settings, and "stranger" connects from another host while Access.Strangers is Reads.
+// endpointsByRoles lists requests under the callers that may send them. It covers every privilege
+// in the table, so that a new privilege or role needs a decision here. Two callers have no
+// credential: "local" connects over loopback with default settings, and "stranger" connects from
+// another host while Access.Strangers is Reads.
 var endpointsByRoles = map[string][]string{
 	"local stranger unknown read register app write backup change": {
 		"GET /page/style.css", "GET /healthz", "GET /readyz", "GET /metrics",
@@ -68,17 +68,16 @@ func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
 	byDefault, _ := guardedHandler(t, &Access{Strangers: Reads})
 	withToken, _ := guardedHandler(t,
 		&Access{Strangers: Reads, LocalToken: fixedToken("local")})
-	routes, untested := http.NewServeMux(), make(map[string]bool)
-	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
-		routes.Handle(p.Pattern, http.NotFoundHandler())
-		untested[p.Pattern] = p.need != nil
+	untested := make(map[privilege]string)
+	for _, e := range new(handler).rows() {
+		untested[e.access] = e.pattern
 	}
+	rowOf := rowFinder(t)
 
 	for roles, endpoints := range endpointsByRoles {
 		for _, endpoint := range endpoints {
 			method, path, _ := strings.Cut(endpoint, " ")
-			_, pattern := routes.Handler(httptest.NewRequest(method, path, nil))
-			delete(untested, pattern)
+			delete(untested, rowOf(endpoint).access)
 			check := func(name string, h http.Handler, r testRequest) {
 				r.method, r.path, r.to, r.host = method, path, r.from, "localhost"
 				code, text := r.status(t, h)
@@ -98,10 +97,8 @@ func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
 			check("change", withToken, testRequest{from: loopbackIP, header: bearer("local")})
 		}
 	}
-	for pattern, guarded := range untested {
-		if guarded {
-			t.Errorf("route %s is missing from endpointsByRoles", pattern)
-		}
+	for _, pattern := range untested {
+		t.Errorf("the privilege of %s is missing from endpointsByRoles", pattern)
 	}
 }
 

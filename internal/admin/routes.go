@@ -40,7 +40,7 @@ type RouteEffect struct {
 }
 
 // routes serves GET /v1/routes.
-func (h handler) routes(w http.ResponseWriter, r *http.Request) {
+func (h *handler) routes(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.currentStatus()
 	if s.Role == RoleAgent {
 		o, err := h.cfg.Overview(r.Context())
@@ -52,7 +52,7 @@ func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 
 // changeRoutes serves POST /v1/routes, which requires the header "Strata-Confirm: routes". A
 // request with dry=true only reports the effects, and needs no confirmation.
-func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
+func (h *handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	switch {
 	case len(q["set"])+len(q["remove"]) == 0:
@@ -72,7 +72,7 @@ func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 }
 
 // runRouteChange makes the change that the parameters of r describe.
-func (h handler) runRouteChange(r *http.Request) (a RoutesAnswer, err error) {
+func (h *handler) runRouteChange(r *http.Request) (a RoutesAnswer, err error) {
 	node, err := h.cfg.Node()
 	if err != nil {
 		return a, err

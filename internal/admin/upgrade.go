@@ -17,7 +17,7 @@ type Upgrade struct {
 }
 
 // upgrade serves GET /v1/upgrade.
-func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
+func (h *handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	switch s := h.monitor.currentStatus(); {
 	case s.Role == RoleAgent:
 		o, err := h.cfg.Overview(r.Context())
@@ -30,8 +30,14 @@ func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// raiseLevel implements POST /v1/upgrade.
-func raiseLevel(r *http.Request, node Node) error {
-	_, err := node.Upgrade(r.Context())
-	return err
+// raiseLevel serves POST /v1/upgrade.
+func (h *handler) raiseLevel(w http.ResponseWriter, r *http.Request) {
+	op := operation{
+		confirm: "upgrade", done: "done",
+		effect: "after this upgrade, members that run earlier releases can no longer join the cluster",
+	}
+	h.operate(w, r, op, func(node Node) error {
+		_, err := node.Upgrade(r.Context())
+		return err
+	})
 }

@@ -16,7 +16,7 @@ type AccessAnswer struct {
 	SignedIn bool `json:"signed_in"`
 }
 
-func (h handler) access(w http.ResponseWriter, r *http.Request) {
+func (h *handler) access(w http.ResponseWriter, r *http.Request) {
 	c := httpapi.CallerOf(r)
 	httpjson.WriteIndented(w, AccessAnswer{User: c.Name, Role: c.Role, SignedIn: c.SignedIn})
 }
@@ -27,6 +27,6 @@ type Security struct {
 	Warnings []string `json:"warnings"`
 }
 
-func (h handler) security(w http.ResponseWriter, r *http.Request) {
+func (h *handler) security(w http.ResponseWriter, r *http.Request) {
 	httpjson.WriteIndented(w, Security{append([]string{}, h.cfg.SecurityWarnings(r.Context())...)})
 }

@@ -106,30 +106,32 @@ func New(cfg Config) (*Handler, error) {
 		newOwn: func() *discovery.Directory { return discovery.NewDirectory(cfg.Node, cfg.Dir, 1, cfg.Options...) },
 	}
 	h.running, h.stop = context.WithCancel(context.Background())
-	for pattern, serve := range h.routes() {
-		h.mux.HandleFunc(pattern, httpinput.Guard(serve.ServeHTTP))
+	for pattern, route := range h.routes() {
+		h.mux.Handle(pattern, &route)
 	}
 	h.mux.HandleFunc("/", h.unknown)
 	return h, nil
 }
 
-// routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
-func (h *Handler) routes() map[string]endpoint {
-	return map[string]endpoint{
-		"GET /v1/services":                   h.listServices,
-		"GET /v1/services/{service}":         keyed(h.service),
-		"GET /v1/services/{service}/{id}":    keyed(h.instance),
-		"PUT /v1/services/{service}/{id}":    h.put,
-		"DELETE /v1/services/{service}/{id}": keyed(h.delete),
+// routes returns the route for each URL pattern. openapi.yaml must describe the same routes, and
+// the table in package admin must list them.
+func (h *Handler) routes() map[string]route {
+	var none httpinput.Input
+	return map[string]route{
+		"GET /v1/services":                   {h.listServices, servicejson.ListInput},
+		"GET /v1/services/{service}":         {keyed(h.service), servicejson.LookupInput},
+		"GET /v1/services/{service}/{id}":    {keyed(h.instance), none},
+		"PUT /v1/services/{service}/{id}":    {h.put, servicejson.RegisterInput},
+		"DELETE /v1/services/{service}/{id}": {keyed(h.delete), none},
 
-		"PUT /v1/services/{service}/{id}/drain":    keyed(h.mark),
-		"DELETE /v1/services/{service}/{id}/drain": keyed(h.mark),
-		"GET /v1/services/{service}/-/settings":    keyed(h.getSettings),
-		"PUT /v1/services/{service}/-/policy":      keyed(h.setPolicy),
-		"DELETE /v1/services/{service}":            keyed(h.removeService),
+		"PUT /v1/services/{service}/{id}/drain":    {keyed(h.mark), servicejson.DrainInput},
+		"DELETE /v1/services/{service}/{id}/drain": {keyed(h.mark), servicejson.UndrainInput},
+		"GET /v1/services/{service}/-/settings":    {keyed(h.getSettings), none},
+		"PUT /v1/services/{service}/-/policy":      {keyed(h.setPolicy), servicejson.PolicyInput},
+		"DELETE /v1/services/{service}":            {keyed(h.removeService), none},
 
-		"GET /v1/http_sd":      h.targets,
-		"GET /v1/openapi.yaml": h.describe,
+		"GET /v1/http_sd":      {h.targets, servicejson.TargetsInput},
+		"GET /v1/openapi.yaml": {h.describe, none},
 	}
 }
 
@@ -232,9 +234,18 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request, at instanceKe
 // endpoint serves a request. If it returns an error, it has sent nothing.
 type endpoint func(http.ResponseWriter, *http.Request) error
 
+// route is an endpoint with the input that it accepts.
+type route struct {
+	serve endpoint
+	input httpinput.Input
+}
+
 // ServeHTTP implements http.Handler.
-func (serve endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	err := serve(w, r)
+func (x *route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	err := x.input.Check(r)
+	if err == nil {
+		err = x.serve(w, r)
+	}
 	if errors.Is(err, tiers.ErrClosed) {
 		err = longpoll.ErrStopping
 	}

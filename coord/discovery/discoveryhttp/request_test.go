@@ -67,7 +67,7 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 		ours, theirs := net.Pipe()
 		l := oneConnListener{conns: make(chan net.Conn, 1)}
 		l.conns <- theirs
-		server := &http.Server{Handler: http.HandlerFunc(endpoint(new(Handler).put).ServeHTTP)}
+		server := &http.Server{Handler: &route{new(Handler).put, servicejson.RegisterInput}}
 		served := make(chan error)
 		go func() { served <- server.Serve(l) }()
 		go io.WriteString(ours, "PUT /v1/services/api/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{")

@@ -27,7 +27,7 @@ type waitOptions struct {
 }
 
 func parseWaitOptions(r *http.Request) (waitOptions, error) {
-	if r.Method != http.MethodHead && strings.Contains(r.Header.Get("Accept"), "text/event-stream") {
+	if longpoll.StreamRequested(r) {
 		return waitOptions{stream: true}, nil
 	}
 	poll, err := longpoll.Parse(r)

@@ -5,15 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"hash/crc32"
 	"net"
 	"net/http"
 	"net/netip"
-	"time"
 
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -92,60 +89,6 @@ func permissionKey(ids []tiers.Identity) string {
 		fmt.Fprintf(h, "%q%q", id.Scheme, id.ID)
 	}
 	return hex.EncodeToString(h.Sum(nil)[:16])
-}
-
-// exchange wraps a ResponseWriter to record an HTTP request once in the traffic statistics, however
-// many cluster requests it causes.
-type exchange struct {
-	http.ResponseWriter
-	request gate.Request
-	from    traffic.Caller
-	begun   time.Time     // when the rate limits admitted the request
-	held    time.Duration // time spent throttled
-	waits   bool          // the request is a long poll or a stream
-	code    int
-	bytes   int // size of the response
-}
-
-// WriteHeader implements http.ResponseWriter.
-func (x *exchange) WriteHeader(code int) {
-	x.code = code
-	x.ResponseWriter.WriteHeader(code)
-}
-
-// Write implements http.ResponseWriter.
-func (x *exchange) Write(b []byte) (int, error) {
-	n, err := x.ResponseWriter.Write(b)
-	x.bytes += n
-	return n, err
-}
-
-// Unwrap gives http.ResponseController access to the underlying writer.
-func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
-
-// record adds the finished HTTP request to the traffic statistics, if it is selected for sampling.
-func (x *exchange) record(to traffic.Sink) {
-	address := x.from.Client.Addr()
-	stands, whole, wanted := to.Sample(crc32.ChecksumIEEE(address.AsSlice()))
-	if !wanted {
-		return
-	}
-	r := traffic.Request{
-		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.request.Op.String(),
-		Path: x.request.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.request.Bytes,
-		Out:   x.bytes,
-		Watch: x.waits,
-	}
-	if !x.waits {
-		r.Took = time.Since(x.begun)
-	}
-	if x.code >= http.StatusBadRequest {
-		r.Error = http.StatusText(x.code)
-	}
-	if len(x.from.Identities) > 0 {
-		r.Identity = x.from.Identities[0]
-	}
-	to.Record(&r)
 }
 
 // authorOf returns the identity that the version history shows as the author of a change made by r.

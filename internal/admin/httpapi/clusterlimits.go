@@ -27,8 +27,8 @@ const (
 	maxTrialBytes = 600 << 10
 )
 
-// Connect makes c respond to the queries of other members, and enables /v1/limits/cluster. It must
-// be called before c serves requests.
+// Connect lets c query the members, and respond to their queries. It must be called before c serves
+// requests.
 func (c *Limits) Connect(queries *clusterquery.Service) {
 	c.queries = queries
 	clusterquery.Handle(queries, usageQuery, c.replyUsage)
@@ -44,6 +44,11 @@ func (c *Limits) replyUsage(
 		usage[list[i].Name()] = list[i].LimitUsage
 	}
 	return usage, nil
+}
+
+// ServeClusterList serves GET /v1/limits/cluster.
+func (c *Limits) ServeClusterList(w http.ResponseWriter, r *http.Request) {
+	serveResult(w, r, c.listCluster)
 }
 
 // listCluster lists the limits that this process knows, with their statistics at all members.
@@ -105,6 +110,11 @@ func (c *Limits) replyTrial(
 		}
 	}
 	return reply, err
+}
+
+// ServeClusterTrial serves GET /v1/limits/cluster/trial.
+func (c *Limits) ServeClusterTrial(w http.ResponseWriter, r *http.Request) {
+	serveResult(w, r, c.tryCluster)
 }
 
 // tryCluster performs a dry run of a rate limit on all members at the same time.

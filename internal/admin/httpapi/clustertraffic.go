@@ -71,8 +71,8 @@ func (s *Traffic) SeparateAgents() {
 	s.forwarded.separate.CompareAndSwap(nil, &recording{recorder, advice.Beside(recorder)})
 }
 
-// Connect makes s respond to the queries of other members, and enables /v1/traffic/cluster. It must
-// be called before s serves requests.
+// Connect lets s query the members, and respond to their queries. It must be called before s serves
+// requests.
 func (s *Traffic) Connect(queries *clusterquery.Service) {
 	s.queries = queries
 	clusterquery.Handle(queries, trafficQuery, s.reply)
@@ -132,7 +132,11 @@ func (s *Traffic) agentClients(rows []book.Row, found []advice.Finding) map[stri
 	return addresses
 }
 
-// clusterReport serves /v1/traffic/cluster.
+// ServeClusterReport serves GET /v1/traffic/cluster, a summary of all members.
+func (s *Traffic) ServeClusterReport(w http.ResponseWriter, r *http.Request) {
+	serveResult(w, r, s.clusterReport)
+}
+
 func (s *Traffic) clusterReport(r *http.Request) (*trafficjson.Report, error) {
 	args, err := parseReportQuery(r.URL.Query(), 0)
 	if err != nil {

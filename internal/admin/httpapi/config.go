@@ -57,24 +57,28 @@ func (c *Config) Start(running context.Context, node config.Node) {
 	c.backend.Store(&configBackend{node: node, running: running})
 }
 
-// ServeHTTP implements http.Handler. Reads and writes have the caller's ACL identities.
-func (c *Config) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	b := c.backend.Load()
-	if b == nil {
-		httpjson.Error(w, errNoCluster)
-		return
-	}
-	if err := checkMetadataAccess(r); err != nil {
-		httpjson.Error(w, err)
-		return
-	}
-	if longpoll.Requested(r) {
-		ctx, cancel := context.WithCancelCause(r.Context())
-		defer cancel(nil)
-		defer context.AfterFunc(b.running, func() { cancel(longpoll.ErrStopping) })()
-		r = r.WithContext(ctx)
-	}
-	b.handlerFor(r).ServeHTTP(w, r)
+// Endpoint returns a handler that calls serve with the confighttp.Handler for the caller's ACL
+// identities.
+func (c *Config) Endpoint(
+	serve func(*confighttp.Handler, http.ResponseWriter, *http.Request),
+) http.HandlerFunc {
+	return httpjson.Handler(func(w http.ResponseWriter, r *http.Request) error {
+		b := c.backend.Load()
+		if b == nil {
+			return errNoCluster
+		}
+		if err := checkMetadataAccess(r); err != nil {
+			return err
+		}
+		if longpoll.Requested(r) {
+			ctx, cancel := context.WithCancelCause(r.Context())
+			defer cancel(nil)
+			defer context.AfterFunc(b.running, func() { cancel(longpoll.ErrStopping) })()
+			r = r.WithContext(ctx)
+		}
+		serve(b.handlerFor(r), w, r)
+		return nil
+	})
 }
 
 // authorTags returns the tags under which the version history records the changes that r makes.

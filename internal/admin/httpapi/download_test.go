@@ -34,8 +34,8 @@ func forEachDownloadRoute(t *testing.T, test func(*testing.T, *download)) {
 				tree, config, mux := new(Tree), new(Config), http.NewServeMux()
 				tree.Start(x)
 				config.Start(t.Context(), x)
-				mux.Handle("/v1/tree/", tree)
-				mux.Handle("/v1/config/", config)
+				mux.HandleFunc("/v1/tree/value", tree.ServeValue)
+				mux.Handle("/v1/config/value", config.Endpoint((*confighttp.Handler).ServeValue))
 				d := &download{x, mux, "/v1/" + api + "/value?path=" + largetest.Path, largetest.Random(3 << 20)}
 				x.Put(d.value)
 				test(t, d)

@@ -24,7 +24,6 @@ import (
 )
 
 const (
-	holderPath   = "/v1/locks/holder"
 	maxLockValue = 4 << 10
 	// holderTimeout is how long a GET, or a single attempt to acquire, waits for the cluster.
 	holderTimeout = 5 * time.Second
@@ -91,13 +90,36 @@ func (h *Holder) enter() (*holderBackend, error) {
 	return h.backend, nil
 }
 
-// ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
-func (h *Holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/v1/locks/openapi.yaml" {
-		httpjson.Send(w, http.StatusOK, "application/yaml", holderSpec)
-		return
-	}
-	if err := h.serve(w, r); err != nil {
+// ServeLockSpec serves GET /v1/locks/openapi.yaml.
+func ServeLockSpec(w http.ResponseWriter, _ *http.Request) {
+	httpjson.Send(w, http.StatusOK, "application/yaml", holderSpec)
+}
+
+// ServeHolder serves GET /v1/locks/holder.
+func (h *Holder) ServeHolder(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, (*httpLock).serveHolder)
+}
+
+// ServeAcquire serves POST /v1/locks/holder.
+func (h *Holder) ServeAcquire(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, (*httpLock).serveAcquire)
+}
+
+// ServeRenew serves PUT /v1/locks/holder.
+func (h *Holder) ServeRenew(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, (*httpLock).serveRenew)
+}
+
+// ServeRelease serves DELETE /v1/locks/holder.
+func (h *Holder) ServeRelease(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, (*httpLock).serveRelease)
+}
+
+// lockHandler serves a request for a lock. If it returns an error, it has sent nothing.
+type lockHandler func(*httpLock, context.Context, http.ResponseWriter, *http.Request) error
+
+func (h *Holder) serve(w http.ResponseWriter, r *http.Request, handle lockHandler) {
+	if err := h.withLock(w, r, handle); err != nil {
 		// Clients retry after 409, so only a lock that is held gets that status.
 		httpjson.Error(w, err, httpjson.Mapping{Err: lock.ErrHeld, Status: http.StatusConflict},
 			httpjson.Mapping{Err: tiers.ErrContract, Status: http.StatusBadRequest},
@@ -105,7 +127,8 @@ func (h *Holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
+// withLock calls handle for the lock that r names, with the caller's ACL identities.
+func (h *Holder) withLock(w http.ResponseWriter, r *http.Request, handle lockHandler) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) || path == "/" {
 		return httpjson.BadRequest("path=%.256q: %s", path, pathcheck.Advice(path, "/locks/job"))
@@ -131,18 +154,10 @@ func (h *Holder) serve(w http.ResponseWriter, r *http.Request) error {
 	defer cancel(nil)
 	defer context.AfterFunc(b.running, func() { cancel(longpoll.ErrStopping) })()
 
-	l := &httpLock{path: path, tier: asCaller(r, b.node).Tier(), sessions: b.sessions}
-	switch r.Method {
-	case http.MethodPost:
-		// Package lock would wait for the start, although the client can use another server.
-		if err := startErr(apptier.EntryOf(b.node.Tier())); err != nil {
-			return err
-		}
-		return l.serveAcquire(ctx, w, r, value)
-	case http.MethodPut, http.MethodDelete:
-		return l.serveHandle(ctx, w, r)
+	l := &httpLock{
+		path: path, value: value, node: b.node, tier: asCaller(r, b.node).Tier(), sessions: b.sessions,
 	}
-	return l.serveHolder(ctx, w)
+	return handle(l, ctx, w, r)
 }
 
 // startErr returns an error while the node of e, which may be nil, is starting.
@@ -168,6 +183,8 @@ func describeClient(r *http.Request) *sessioninfo.Record {
 // httpLock is the lock at path, as one request accesses it.
 type httpLock struct {
 	path     string
+	value    []byte // the request's body
+	node     tiers.Provider
 	tier     tiers.Tier // has the caller's ACL identities
 	sessions tiers.SafeSessions
 }
@@ -188,7 +205,7 @@ type holderInfo struct {
 
 // serveHolder describes the first contender, which may be a client of any kind. Unlike
 // lock.Election.Leader, it needs no session.
-func (l *httpLock) serveHolder(ctx context.Context, w http.ResponseWriter) error {
+func (l *httpLock) serveHolder(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	ctx, cancel := context.WithTimeout(ctx, holderTimeout)
 	defer cancel()
 	for {

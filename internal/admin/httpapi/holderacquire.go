@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/text/confparse"
 	"github.com/strata-coord/strata/session"
@@ -29,10 +31,18 @@ func parseLockWait(r *http.Request) (time.Duration, error) {
 	return wait, nil
 }
 
-// serveAcquire serves POST.
-func (l *httpLock) serveAcquire(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, value []byte,
-) error {
+// WaitsForLock reports whether r, a request to acquire a lock, waits if that is held.
+func WaitsForLock(r *http.Request) bool {
+	text := httpinput.Param(r, "wait")
+	wait, _ := confparse.ParseDuration(text) // the handler reports the error
+	return text == "" || wait > 0
+}
+
+func (l *httpLock) serveAcquire(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	// Package lock would wait for the start, although the client can use another server.
+	if err := startErr(apptier.EntryOf(l.node.Tier())); err != nil {
+		return err
+	}
 	text := r.URL.Query().Get("ttl")
 	ttl, err := confparse.ParseDuration(cmp.Or(text, "10s"))
 	if err != nil || ttl <= 0 || ttl%time.Millisecond != 0 { // the log stores milliseconds
@@ -42,7 +52,7 @@ func (l *httpLock) serveAcquire(
 	if err != nil {
 		return err
 	}
-	handle, token, err := l.acquire(ctx, ttl, wait, value)
+	handle, token, err := l.acquire(ctx, ttl, wait, l.value)
 	if err != nil {
 		return err
 	}

@@ -74,16 +74,20 @@ func parseLockHandle(text, path string) (lockHandle, error) {
 	return h, nil
 }
 
-// serveHandle serves PUT and DELETE.
-func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (l *httpLock) serveRelease(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	h, err := parseLockHandle(r.Header.Get(handleHeader), l.path)
 	if err != nil {
 		return err
 	}
-	if r.Method == http.MethodDelete {
-		if err = l.release(ctx, h); err == nil {
-			w.WriteHeader(http.StatusNoContent)
-		}
+	if err = l.release(ctx, h); err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+func (l *httpLock) serveRenew(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	h, err := parseLockHandle(r.Header.Get(handleHeader), l.path)
+	if err != nil {
 		return err
 	}
 

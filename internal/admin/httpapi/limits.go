@@ -76,30 +76,15 @@ func (c *Limits) Stop() {
 	c.work.Wait()
 }
 
-// ServeHTTP serves /v1/limits. GET lists the limits, PUT sets the limit in the query, and DELETE
-// removes the limit with the same selector. GET /v1/limits/trial reports the clients that a limit
-// would throttle. The routes below /v1/limits/cluster report on all members.
-func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var response any
-	var err error
-	switch of := r.Method + " " + r.URL.Path; {
-	case of == "GET /v1/limits", of == "HEAD /v1/limits":
-		response = c.list()
-	case of == "GET /v1/limits/trial":
-		response, err = c.tryLocal(r)
-	case of == "GET /v1/limits/cluster" && c.queries != nil:
-		response, err = c.listCluster(r)
-	case of == "GET /v1/limits/cluster/trial" && c.queries != nil:
-		response, err = c.tryCluster(r)
-	case of == "PUT /v1/limits", of == "DELETE /v1/limits":
-		response, err = c.change(r)
-	default:
-		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET /v1/limits/trial, /v1/limits/cluster or /v1/limits/cluster/trial",
-			http.StatusNotFound)
-		return
-	}
+// ServeList serves GET /v1/limits.
+func (c *Limits) ServeList(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, c.list()) }
+
+// ServeChange serves /v1/limits. PUT sets the limit in the query, and DELETE removes the limit with
+// the same selector.
+func (c *Limits) ServeChange(w http.ResponseWriter, r *http.Request) {
+	limit, err := c.change(r)
 	// Avoid status 404 here, which would make the CLI report that the server has no such endpoint.
-	httpjson.Respond(w, response, err,
+	httpjson.Respond(w, limit, err,
 		httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
 		httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
 }
@@ -165,6 +150,9 @@ func parseTrial(q url.Values) (args trialArgs, err error) {
 	}
 	return args, nil
 }
+
+// ServeTrial serves GET /v1/limits/trial, which reports the clients that a limit would throttle.
+func (c *Limits) ServeTrial(w http.ResponseWriter, r *http.Request) { serveResult(w, r, c.tryLocal) }
 
 func (c *Limits) tryLocal(r *http.Request) (trafficjson.Trial, error) {
 	args, err := parseTrial(r.URL.Query())

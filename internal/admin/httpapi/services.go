@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -96,14 +95,15 @@ func (n identifiedNode) NewSession(ctx context.Context, timeout time.Duration) (
 	return n.sessions.NewSession(ctx, timeout)
 }
 
-// ServeHTTP implements http.Handler. Requests have the caller's ACL identities.
-func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ids := identitiesOf(r)
-	if strings.HasSuffix(r.Pattern, "/drain") {
-		// During a partition, an operator drains the last known instances that applications see.
-		// The request gets its identities from Config.Operator.
-		ids = nil
-	}
+// ServeHTTP passes r to the discoveryhttp.Handler for the caller's ACL identities.
+func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.serve(w, r, identitiesOf(r)) }
+
+// ServeDrain begins or ends a drain. It uses the handler for callers without identities, so that
+// during a partition, an operator drains the last known instances that applications see. The
+// request gets its identities from discoveryhttp.Config.Operator.
+func (s *Services) ServeDrain(w http.ResponseWriter, r *http.Request) { s.serve(w, r, nil) }
+
+func (s *Services) serve(w http.ResponseWriter, r *http.Request, ids []tiers.Identity) {
 	h, err := s.handlerFor(ids)
 	if err != nil {
 		httpjson.Error(w, err)

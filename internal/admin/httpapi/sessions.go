@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/api"
-	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/sessioninfo"
@@ -51,10 +50,7 @@ func (s *Sessions) directory() sessioninfo.Directory {
 }
 
 // ServeHTTP serves /v1/sessions. parseSessionQuery describes the parameters.
-func (s *Sessions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	list, err := s.search(r)
-	httpjson.Respond(w, list, err)
-}
+func (s *Sessions) ServeHTTP(w http.ResponseWriter, r *http.Request) { serveResult(w, r, s.search) }
 
 func (s *Sessions) search(r *http.Request) (api.SessionList, error) {
 	q, err := parseSessionQuery(r.URL.Query())

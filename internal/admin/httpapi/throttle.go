@@ -7,13 +7,11 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unicode"
 
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -23,40 +21,44 @@ import (
 // maxThrottleDelay is how long an HTTP request waits for a limit before it is refused.
 const maxThrottleDelay = time.Second
 
-// Throttle is middleware that records requests as traffic and applies the rate limits.
+// ThrottleOptions describes a request to [Limits.Throttle].
+type ThrottleOptions struct {
+	Waits  bool // it is a long poll, a stream or a request that waits for a lock
+	Exempt bool // it counts as traffic, but no limit applies to it
+}
+
+// Throttle records r as traffic and applies the rate limits. If it does not admit r, it has
+// responded. Otherwise the handler must use x and x.Request. The caller must call x.Finish in both
+// cases.
 //
-// Both account for a request once, when it finishes. A request that waits, such as a long poll,
+// A request is accounted for once, when it finishes. A request that waits, such as a long poll,
 // counts as finished when it is admitted. Otherwise it would use up a concurrency limit while it is
 // idle, and appear in the statistics minutes late.
-func (c *Limits) Throttle(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r = withTrafficCaller(r)
-		x := &exchange{ResponseWriter: w, request: gateRequestOf(r),
-			from: traffic.CallerOf(r.Context()), waits: longpoll.Waits(r), code: http.StatusOK}
-		ticket, refusal := c.admit(r, x)
-		x.begun = time.Now()
-		finish := sync.OnceFunc(func() {
-			if ticket != nil {
-				ticket.Done(time.Now(), x.bytes)
-			}
-			if !isConsoleRead(r) {
-				x.record(c.Requests.Sink)
-			}
-		})
-		defer finish()
+func (c *Limits) Throttle(
+	w http.ResponseWriter, r *http.Request, o ThrottleOptions,
+) (x *Exchange, admitted bool) {
+	r = withTrafficCaller(r)
+	x = &Exchange{
+		ResponseWriter: w, Request: r, sink: c.Requests.Sink, operation: gateRequestOf(r),
+		from: traffic.CallerOf(r.Context()), waits: o.Waits, code: http.StatusOK,
+	}
+	var refusal *gate.Refusal
+	if c.Gate.Any() && !o.Exempt {
+		x.ticket, refusal = c.admit(r, x)
+	}
+	x.begun = time.Now()
 
-		if refusal != nil {
-			x.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(refusal.After.Seconds()))))
-			httpjson.Text(x, http.StatusTooManyRequests, fmt.Sprintf(
-				"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
-				printableName(refusal.Limit), refusal.After.Round(time.Millisecond)))
-			return
-		}
-		if x.waits {
-			finish()
-		}
-		next.ServeHTTP(x, r)
-	})
+	if refusal != nil {
+		x.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(refusal.After.Seconds()))))
+		httpjson.Text(x, http.StatusTooManyRequests, fmt.Sprintf(
+			"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
+			printableName(refusal.Limit), refusal.After.Round(time.Millisecond)))
+		return x, false
+	}
+	if x.waits {
+		x.Finish()
+	}
+	return x, true
 }
 
 // isConsoleRead reports whether r is one of the web console's polls, which would distort the
@@ -65,27 +67,14 @@ func isConsoleRead(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
 }
 
-// keepsLease reports whether r changes a service instance, or renews or releases a lock. Like
-// session heartbeats, these are never throttled: healthy clients would otherwise expire.
-func keepsLease(r *http.Request) bool {
-	if r.URL.Path == holderPath {
-		return r.Method == http.MethodPut || r.Method == http.MethodDelete
-	}
-	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
-		strings.HasPrefix(r.URL.Path, "/v1/services/")
-}
-
 // admit waits until the rate limits allow r. It returns a Refusal if the wait would be too long, or
 // if the client disconnects.
-func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusal) {
-	if !c.Gate.Any() || keepsLease(r) {
-		return nil, nil
-	}
+func (c *Limits) admit(r *http.Request, x *Exchange) (*gate.Ticket, *gate.Refusal) {
 	pass := gate.NewPass(gate.Client{Address: x.from.Client.Addr().Unmap().WithZone(""),
 		Identities: x.from.Identities, Tag: x.from.Tag})
 	arrived := time.Now()
 	late := arrived.Add(maxThrottleDelay)
-	ticket, limited := pass.Admit(c.Gate, &x.request, arrived)
+	ticket, limited := pass.Admit(c.Gate, &x.operation, arrived)
 	if limited == nil {
 		return ticket, nil
 	}
@@ -98,7 +87,7 @@ func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusa
 	}
 	for limited != nil && time.Now().Before(late) && r.Context().Err() == nil {
 		_ = retry.Sleep(r.Context(), min(limited.After, time.Until(late))) // the loop checks the context
-		ticket, limited = pass.Admit(c.Gate, &x.request, time.Now())
+		ticket, limited = pass.Admit(c.Gate, &x.operation, time.Now())
 	}
 	return ticket, limited
 }

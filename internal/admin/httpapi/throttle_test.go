@@ -11,9 +11,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
+
+// throttled applies c to next. Requests with an index wait, and those for an instance are exempt.
+func throttled(c *Limits, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		x, admitted := c.Throttle(w, r,
+			ThrottleOptions{Waits: longpoll.Requested(r), Exempt: r.URL.Path == "/v1/services/api/1"})
+		defer x.Finish()
+		if admitted {
+			next.ServeHTTP(x, x.Request)
+		}
+	})
+}
 
 // TestThrottleDelaysAndRejectsOnlyMatchingRequests also checks that renewals are exempt.
 func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
@@ -26,7 +39,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		h := c.Throttle(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		h := throttled(&c, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, "answered")
 		}))
 		send := func(method, target, tag string) *httptest.ResponseRecorder {
@@ -131,7 +144,7 @@ func TestThrottleAccountsForEachRequestOnce(t *testing.T) {
 						t.Errorf("recorded requests %s = %d, want %d", when, got, requests)
 					}
 					w := httptest.NewRecorder()
-					l.Throttle(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).
+					throttled(&l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).
 						ServeHTTP(w, httptest.NewRequest(http.MethodGet, value, nil))
 					if got := recorded.count.Swap(requests) - requests; w.Code != status || got != 1 {
 						t.Errorf("another request %s = %d with %d records, want %d with one",
@@ -141,7 +154,7 @@ func TestThrottleAccountsForEachRequestOnce(t *testing.T) {
 
 				r := httptest.NewRequest(c.method, c.target, nil)
 				r.Header.Set(lookHeader, strconv.FormatBool(c.console))
-				l.Throttle(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				throttled(&l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 					expect("during the request", c.during, c.others)
 				})).ServeHTTP(httptest.NewRecorder(), r)
 				expect("after the request", c.after, http.StatusOK)

@@ -65,21 +65,13 @@ func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	return s
 }
 
-// ServeHTTP serves /v1/traffic?last=1m&rows=10, a summary of this process; /v1/traffic/cluster, the
-// same for all members; and /v1/traffic/requests, a stream with one line of JSON per request.
-func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	switch path := r.URL.Path; {
-	case path == "/v1/traffic":
-		report, err := s.report(r)
-		httpjson.Respond(w, report, err)
-	case path == "/v1/traffic/cluster" && s.queries != nil:
-		report, err := s.clusterReport(r)
-		httpjson.Respond(w, report, err)
-	case path == "/v1/traffic/requests":
-		httpjson.Handler(s.stream)(w, r)
-	default:
-		http.NotFound(w, r)
-	}
+// ServeReport serves GET /v1/traffic?last=1m&rows=10, a summary of this process.
+func (s *Traffic) ServeReport(w http.ResponseWriter, r *http.Request) { serveResult(w, r, s.report) }
+
+// serveResult sends the result of f as JSON.
+func serveResult[T any](w http.ResponseWriter, r *http.Request, f func(*http.Request) (T, error)) {
+	result, err := f(r)
+	httpjson.Respond(w, result, err)
 }
 
 // report builds the traffic summary that the query selects.
@@ -107,6 +99,11 @@ func parseReportQuery(q url.Values, minRows int) (args trafficArgs, err error) {
 		return args, httpjson.BadRequest("rows=%s: want a number up to %d", text, maxTableRows)
 	}
 	return args, nil
+}
+
+// ServeRequests serves GET /v1/traffic/requests, a stream with one line of JSON per request.
+func (s *Traffic) ServeRequests(w http.ResponseWriter, r *http.Request) {
+	httpjson.Handler(s.stream)(w, r)
 }
 
 func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {

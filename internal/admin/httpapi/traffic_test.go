@@ -14,7 +14,7 @@ import (
 
 func TestRequestStreamFiltersByTagAndIdentity(t *testing.T) {
 	s := NewTraffic(0, slog.New(slog.DiscardHandler))
-	server := httptest.NewServer(s)
+	server := httptest.NewServer(http.HandlerFunc(s.ServeRequests))
 	defer server.Close()
 	for query, want := range map[string]api.RequestRecord{
 		"tag=shop":            {Path: "/a", Tag: "shop", Error: "NoNode"},
@@ -44,7 +44,7 @@ func TestSettingLimitFailsBeforeStart(t *testing.T) {
 	var limits Limits
 	limits.Init(NewTraffic(0, log), 32, log)
 	w := httptest.NewRecorder()
-	limits.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "/v1/limits?tag=x&rate=1", http.NoBody))
+	limits.ServeChange(w, httptest.NewRequest(http.MethodPut, "/v1/limits?tag=x&rate=1", http.NoBody))
 	const want = "not connected to the cluster yet"
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), want) {
 		t.Errorf("PUT /v1/limits = %d %q, want 503 with %q", w.Code, w.Body, want)
@@ -58,7 +58,7 @@ func TestEmptySelectorIsRefusedWhenChangingLimit(t *testing.T) {
 	expect := func(method, query string, want int) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		limits.ServeHTTP(w, httptest.NewRequest(method, "/v1/limits?rate=1&"+query, http.NoBody))
+		limits.ServeChange(w, httptest.NewRequest(method, "/v1/limits?rate=1&"+query, http.NoBody))
 		if w.Code != want {
 			t.Errorf("%s with %s = %d %q, want %d", method, query, w.Code, w.Body, want)
 		}

@@ -68,32 +68,34 @@ type shownZnode struct {
 	ChildOffset int      `json:"child_offset,omitempty"`
 }
 
-// ServeHTTP serves /v1/tree?path=PATH, with the caller's ACL identities. like=TEXT lists only the
-// children whose names contain TEXT; see childPage for paging. See find, remove and sendValue for
-// the other endpoints.
-func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) { httpjson.Handler(z.serve)(w, r) }
-
-func (z *Tree) serve(w http.ResponseWriter, r *http.Request) error {
+// treeFor returns the tree with the ACL identities of the caller of r, unless that caller may not
+// access the path that r names.
+func (z *Tree) treeFor(r *http.Request) (data.Tree, error) {
 	tree := z.tree.Load()
 	if tree == nil {
-		return errNoCluster
+		return nil, errNoCluster
 	}
 	if err := checkMetadataAccess(r); err != nil {
-		return err
+		return nil, err
 	}
-	t, handle := asCaller(r, *tree), showZnode
-	switch {
-	case r.URL.Path == "/v1/tree/value":
-		return sendValue(w, r, t)
-	case r.Method == http.MethodDelete:
-		handle = z.remove
-	case r.URL.Path == "/v1/tree/find":
-		handle = z.find
-	}
-	result, err := handle(r, t)
-	httpjson.Respond(w, result, err)
-	return nil
+	return asCaller(r, *tree), nil
 }
+
+// serveJSON calls handle with the caller's tree, and sends its result.
+func (z *Tree) serveJSON(
+	w http.ResponseWriter, r *http.Request, handle func(*http.Request, data.Tree) (any, error),
+) {
+	var result any
+	t, err := z.treeFor(r)
+	if err == nil {
+		result, err = handle(r, t)
+	}
+	httpjson.Respond(w, result, err)
+}
+
+// ServeZnode serves GET /v1/tree?path=PATH. like=TEXT lists only the children whose names contain
+// TEXT; see childPage for paging.
+func (z *Tree) ServeZnode(w http.ResponseWriter, r *http.Request) { z.serveJSON(w, r, showZnode) }
 
 // invalidPath returns the error for a query parameter that is not a usable path.
 func invalidPath(parameter, path, example string) error {

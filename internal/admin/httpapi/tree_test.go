@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -31,13 +32,18 @@ func TestTreeEndpointsReadSearchAndDelete(t *testing.T) {
 		}
 	}
 	var z Tree
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /v1/tree", z.ServeZnode)
+	mux.HandleFunc("GET /v1/tree/find", z.ServeFind)
+	mux.HandleFunc("GET /v1/tree/value", z.ServeValue)
+	mux.HandleFunc("DELETE /v1/tree", z.ServeDelete)
 	request := func(method, target string) string {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), method, target, nil)
 		if method == "DELETE" && !strings.Contains(target, "unsure") {
 			r.Header.Set("Strata-Confirm", "delete")
 		}
-		z.ServeHTTP(w, r)
+		mux.ServeHTTP(w, r)
 		return fmt.Sprint(w.Code, " ", w.Body)
 	}
 	if got := request("GET", "/v1/tree?path=/"); !strings.HasPrefix(got, "503 ") {
@@ -126,7 +132,7 @@ func TestFindListsEmptyValuesButNoDirectories(t *testing.T) {
 	}
 
 	w := httptest.NewRecorder()
-	z.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/tree/value?path=/c/emptied", nil))
+	z.ServeValue(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/tree/value?path=/c/emptied", nil))
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/c/emptied", Want: tiers.WantStat})
 	if got := w.Header().Get("Strata-Changed-Zxid"); err != nil || got != v.Stat.Mzxid.String() {
 		t.Errorf("Strata-Changed-Zxid = %q, want %v (%v)", got, v.Stat.Mzxid, err)

@@ -63,10 +63,13 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 	return d, err
 }
 
-// remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
-// delete". N is the expected version, and the optional changed_zxid is the expected zxid of the
-// last change. If-Match and If-None-Match refer to the ETag of GET /v1/tree/value. With below=true,
-// descendants are deleted first, and an error says whether some of them have been deleted.
+// ServeDelete serves DELETE /v1/tree?path=PATH&version=N, which requires the header
+// "Strata-Confirm: delete". N is the expected version, and the optional changed_zxid is the
+// expected zxid of the last change. If-Match and If-None-Match refer to the ETag of GET
+// /v1/tree/value. With below=true, descendants are deleted first, and an error says whether some of
+// them have been deleted.
+func (z *Tree) ServeDelete(w http.ResponseWriter, r *http.Request) { z.serveJSON(w, r, z.remove) }
+
 func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	d, err := parseDeletion(r)
 	if err != nil {

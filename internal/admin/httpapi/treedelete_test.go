@@ -31,7 +31,7 @@ func wantSubtreeDelete(t *testing.T, tier tiers.Tier, query string, status int) 
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete,
 		"/v1/tree?below=true&version=0&"+query, nil)
 	r.Header.Set("Strata-Confirm", "delete")
-	z.ServeHTTP(w, r)
+	z.ServeDelete(w, r)
 	if w.Code != status {
 		t.Errorf("DELETE %s = %d %s, want %d", query, w.Code, w.Body, status)
 	}
@@ -71,7 +71,7 @@ func TestTreeDeleteAcceptsPythonBoolean(t *testing.T) {
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete,
 		"/v1/tree?below=True&version=0&path=/apps", nil)
 	r.Header.Set("Strata-Confirm", "delete")
-	z.ServeHTTP(w, r)
+	z.ServeDelete(w, r)
 	if w.Code != http.StatusOK {
 		t.Errorf("DELETE with below=True = %d %s, want 200", w.Code, w.Body)
 	}
@@ -196,7 +196,7 @@ func TestTreeDeleteHonorsEveryCondition(t *testing.T) {
 				r.Header.Set(name, value)
 			}
 			w := httptest.NewRecorder()
-			z.ServeHTTP(w, r)
+			z.ServeDelete(w, r)
 			if w.Code != c.want {
 				t.Errorf("DELETE = %d %s, want %d", w.Code, w.Body, c.want)
 			}

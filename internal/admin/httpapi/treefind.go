@@ -42,8 +42,10 @@ type findings struct {
 	Hidden int `json:"hidden,omitempty"`
 }
 
-// find serves /v1/tree/find?below=/config&like=TEXT: the znodes whose path contains TEXT, most
-// recently changed first. values=true omits directories. Strata's internal znodes are skipped.
+// ServeFind serves GET /v1/tree/find?below=/config&like=TEXT: the znodes whose path contains TEXT,
+// most recently changed first. values=true omits directories. Strata's internal znodes are skipped.
+func (z *Tree) ServeFind(w http.ResponseWriter, r *http.Request) { z.serveJSON(w, r, z.find) }
+
 func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	below := cmp.Or(q.Get("below"), "/")

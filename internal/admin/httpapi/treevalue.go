@@ -16,7 +16,18 @@ import (
 // maxValueReads limits the attempts to start the download of a value that keeps being replaced.
 const maxValueReads = 10
 
-// sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
+// ServeValue serves GET /v1/tree/value?path=PATH.
+func (z *Tree) ServeValue(w http.ResponseWriter, r *http.Request) {
+	t, err := z.treeFor(r)
+	if err == nil {
+		err = sendValue(w, r, t)
+	}
+	if err != nil {
+		httpjson.Error(w, err)
+	}
+}
+
+// sendValue sends the complete raw value of the znode that r names. The ETag is the version
 // that PUT /v1/config/value expects in If-Match or its "seen" parameter, or
 // confighttp.UnknownVersion. The header Strata-Changed-Zxid also distinguishes a recreated znode. If
 // sendValue returns an error, it has sent nothing.

@@ -45,21 +45,9 @@ func Requested(r *http.Request) bool {
 	return r.Method == http.MethodGet && httpinput.Param(r, "index") != ""
 }
 
-// Waits reports whether r is a long poll, an event stream or a lock request that may wait, at an
-// endpoint that supports it. Its parameters may be invalid.
-func Waits(r *http.Request) bool {
-	switch path := r.URL.Path; {
-	case path == "/v1/locks/holder" && r.Method == http.MethodPost:
-		text := httpinput.Param(r, "wait")
-		wait, _ := confparse.ParseDuration(text) // the handler reports the error
-		return text == "" || wait > 0
-	case path == "/v1/config/value", path == "/v1/config/values":
-		return Requested(r)
-	case strings.HasPrefix(path, "/v1/services/"):
-		return Requested(r) ||
-			r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	}
-	return false
+// StreamRequested reports whether r asks for server-sent events instead of one response.
+func StreamRequested(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
 // Parse returns the options of a request. A HEAD request never waits. Errors have the status 400.

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/admin"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -46,8 +48,22 @@ func (f *fixture) send(method, target, header string) *httptest.ResponseRecorder
 		r.Header.Set(name, value)
 	}
 	w := httptest.NewRecorder()
-	f.handler.ServeHTTP(w, r)
+	if err := checkInput(r); err != nil {
+		httpjson.Error(w, err)
+	} else {
+		f.handler.ServeHTTP(w, r)
+	}
 	return w
+}
+
+// checkInput refuses the input that the admin API keeps from the handler.
+func checkInput(r *http.Request) error {
+	for _, e := range admin.Endpoints() {
+		if e.Method == r.Method && e.Path == r.URL.Path {
+			return e.Input.Check(r)
+		}
+	}
+	return nil
 }
 
 // change applies the steps "put" and "delete" to valuePath.

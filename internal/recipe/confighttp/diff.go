@@ -22,6 +22,9 @@ type Difference struct {
 	Diff string `json:"diff"` // a unified diff, or a summary if the data is binary
 }
 
+// ServeDiff serves GET /v1/config/diff.
+func (h *Handler) ServeDiff(w http.ResponseWriter, r *http.Request) { jsonHandler(h.diff)(w, r) }
+
 func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
 	d := Difference{Path: httpinput.Param(r, "path")}
 	var err error

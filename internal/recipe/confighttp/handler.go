@@ -1,7 +1,8 @@
 // Package confighttp serves versioned configuration over HTTP, so that clients in any language can
 // read, write, compare and roll back values and releases.
 //
-// The admin API serves the [Handler] after authenticating the request, and limits its long polls.
+// The admin API routes each request to a method of [Handler], after it has authorized the caller,
+// checked the input and limited the long polls.
 package confighttp
 
 import (
@@ -57,7 +58,6 @@ type Config struct {
 // requests.
 type Handler struct {
 	cfg   Config
-	mux   *http.ServeMux
 	turns chan struct{} // semaphore; see takeTurn
 
 	// The steps of long polls; see request.
@@ -67,40 +67,17 @@ type Handler struct {
 
 // New returns a Handler that serves the configuration of cfg.Node.
 func New(cfg Config) *Handler {
-	h := &Handler{cfg: cfg, mux: http.NewServeMux(), turns: make(chan struct{}, maxTurns)}
+	h := &Handler{cfg: cfg, turns: make(chan struct{}, maxTurns)}
 	if cfg.Caller == nil {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
-	}
-	for pattern, answer := range h.routes() {
-		h.mux.HandleFunc(pattern, httpinput.Guard(answer))
 	}
 	return h
 }
 
-// routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
-func (h *Handler) routes() map[string]http.HandlerFunc {
-	return map[string]http.HandlerFunc{
-		"GET /v1/config/log":      jsonHandler(h.log),
-		"GET /v1/config/value":    httpjson.Handler(h.value),
-		"PUT /v1/config/value":    jsonHandler(h.put),
-		"GET /v1/config/values":   httpjson.Handler(h.values),
-		"GET /v1/config/diff":     jsonHandler(h.diff),
-		"PUT /v1/config/rollback": jsonHandler(h.rollback),
-		"GET /v1/config/releases": jsonHandler(h.releases),
-
-		"GET /v1/config/releases/{name}":          h.ifVisible(h.release),
-		"PUT /v1/config/releases/{name}/rollback": h.ifVisible(h.rollbackRelease),
-		"GET /v1/config/releases/{name}/diff":     h.ifVisible(h.diffRollout),
-		"PUT /v1/config/releases/{name}/pause":    h.ifVisible(h.pause),
-		"PUT /v1/config/releases/{name}/resume":   h.ifVisible(h.resume),
-		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
-			httpjson.Send(w, http.StatusOK, "application/yaml", description)
-		},
-	}
+// ServeSpec serves GET /v1/config/openapi.yaml.
+func (h *Handler) ServeSpec(w http.ResponseWriter, _ *http.Request) {
+	httpjson.Send(w, http.StatusOK, "application/yaml", description)
 }
-
-// ServeHTTP implements http.Handler.
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
 // Version is the JSON form of the metadata of one version of a value. Fields may be added.
 type Version struct {
@@ -174,6 +151,9 @@ type Written struct {
 	Version int64  `json:"version"` // the version that the change created, or UnknownVersion
 }
 
+// ServeLog serves GET /v1/config/log.
+func (h *Handler) ServeLog(w http.ResponseWriter, r *http.Request) { jsonHandler(h.log)(w, r) }
+
 func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
 	path := httpinput.Param(r, "path")
 	list, err := config.Log(ctx, h.cfg.Node, path)
@@ -203,6 +183,9 @@ func (h *Handler) versionParam(
 	}
 	return list[place].Number, nil
 }
+
+// ServePut serves PUT /v1/config/value.
+func (h *Handler) ServePut(w http.ResponseWriter, r *http.Request) { jsonHandler(h.put)(w, r) }
 
 func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	path := httpinput.Param(r, "path")
@@ -277,6 +260,11 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 		return UnknownVersion
 	}
 	return int64(stat.Version)
+}
+
+// ServeRollback serves PUT /v1/config/rollback.
+func (h *Handler) ServeRollback(w http.ResponseWriter, r *http.Request) {
+	jsonHandler(h.rollback)(w, r)
 }
 
 func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {

@@ -88,7 +88,6 @@ func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 		{200, `"size":1,"value_base64":"/w=="}`, "GET", "values?path=/config", ""},
 		{404, "does not exist", "GET", "values?path=/none", ""},
 		{400, "want a path like", "GET", "values?path=", ""},
-		{400, "unknown parameter", "GET", "values?path=/config&version=1", ""},
 		{409, `current version is 3, expected 2`, "PUT", "value" + at + "&seen=2", "c\n"},
 		{409, `has changed since it was read`, "PUT", "rollback" + at + "&seen=2&version=0", ""},
 		{200, `"version":4}`, "PUT", "value" + at + "&seen=3", "c\n"},

@@ -51,6 +51,11 @@ func latestRollback(log []release.Record, name string) string {
 	return ""
 }
 
+// ServeReleases serves GET /v1/config/releases.
+func (h *Handler) ServeReleases(w http.ResponseWriter, r *http.Request) {
+	jsonHandler(h.releases)(w, r)
+}
+
 func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	limit := defaultReleases
 	if text := httpinput.Param(r, "most"); text != "" {
@@ -99,6 +104,9 @@ type Since struct {
 	Path string `json:"path"`
 	Version
 }
+
+// ServeRelease serves GET /v1/config/releases/{name}.
+func (h *Handler) ServeRelease(w http.ResponseWriter, r *http.Request) { h.ifVisible(h.release)(w, r) }
 
 func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	x, err := release.Get(ctx, h.cfg.Node, r.PathValue("name"))
@@ -153,6 +161,11 @@ func truncateDiff(diff string) string {
 		return strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
 	}
 	return diff
+}
+
+// ServeReleaseRollback serves PUT /v1/config/releases/{name}/rollback.
+func (h *Handler) ServeReleaseRollback(w http.ResponseWriter, r *http.Request) {
+	h.ifVisible(h.rollbackRelease)(w, r)
 }
 
 // rollbackRelease rolls back a configuration release by applying a new release that restores the

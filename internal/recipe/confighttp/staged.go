@@ -69,11 +69,17 @@ func (h *Handler) asCaller(r *http.Request) (tree apptier.View, operator string)
 	return apptier.View{Tree: tiers.As(h.cfg.Node.Tier(), caller...)}, operator
 }
 
+// ServePause serves PUT /v1/config/releases/{name}/pause.
+func (h *Handler) ServePause(w http.ResponseWriter, r *http.Request) { h.ifVisible(h.pause)(w, r) }
+
 func (h *Handler) pause(ctx context.Context, r *http.Request) (any, error) {
 	tree, operator := h.asCaller(r)
 	record, err := rollout.Pause(ctx, tree, r.PathValue("name"), operator)
 	return stagedOf(&record), err
 }
+
+// ServeResume serves PUT /v1/config/releases/{name}/resume.
+func (h *Handler) ServeResume(w http.ResponseWriter, r *http.Request) { h.ifVisible(h.resume)(w, r) }
 
 func (h *Handler) resume(ctx context.Context, r *http.Request) (any, error) {
 	tree, operator := h.asCaller(r)

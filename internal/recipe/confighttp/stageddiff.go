@@ -20,6 +20,11 @@ type stagedDiff struct {
 	Denied  bool   `json:"denied,omitempty"` // the caller may not read the value
 }
 
+// ServeRolloutDiff serves GET /v1/config/releases/{name}/diff.
+func (h *Handler) ServeRolloutDiff(w http.ResponseWriter, r *http.Request) {
+	h.ifVisible(h.diffRollout)(w, r)
+}
+
 // diffRollout compares an unfinished rollout's values with the current ones. A rollout's record is
 // public, but its values are not, so they are read with the caller's identities. A path that the
 // caller may not read is marked, and does not hide the others.

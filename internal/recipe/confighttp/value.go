@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +23,9 @@ const (
 	textBlockSize = 16 << 10
 )
 
-// value serves GET /v1/config/value as a plain read or a long poll.
+// ServeValue serves GET /v1/config/value as a plain read or a long poll.
+func (h *Handler) ServeValue(w http.ResponseWriter, r *http.Request) { httpjson.Handler(h.value)(w, r) }
+
 func (h *Handler) value(w http.ResponseWriter, r *http.Request) error {
 	q, err := h.newRequest(r, tiers.ScopePersistent)
 	if err != nil {

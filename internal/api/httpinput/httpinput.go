@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,53 +16,49 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
-// Guard wraps the handler of an endpoint below /v1, which an http.ServeMux must call. It responds
-// with 400 to input that the handler would ignore. The handler can therefore rely on a well-formed
-// query, in which a parameter has one value unless the table lets it repeat.
-//
-// A request that the table does not list passes, because its handler routes it further or responds
-// with 404.
-func Guard(next http.HandlerFunc) http.HandlerFunc {
-	return guard(next, func(r *http.Request) error {
-		in, listed := endpoints[r.Pattern]
-		if !listed {
-			method := strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1)
-			in, listed = endpoints[method+" "+r.URL.Path]
-		}
-		if !listed {
-			return nil
-		}
-		return in.check(r)
-	})
+// Input is what an endpoint reads from a request, apart from its path. The zero value accepts
+// nothing.
+type Input struct {
+	// These fields list query parameters, separated by spaces.
+	Single   string // have one value
+	Repeated string // have any number of values
+	Booleans string // have one value, which is true or false
+
+	Body       bool
+	Conditions bool // the write honors the headers If-Match and If-None-Match
+
+	// Hints point parameters that clients know from elsewhere to this endpoint's equivalents.
+	Hints map[string]string
+
+	// Unchecked accepts any input, for clients that others have defined, such as browsers and
+	// probes.
+	Unchecked bool
+	// Command is for an AdminServer command that changes state. It ignores unknown parameters, as
+	// ZooKeeper does, unless they would limit the change.
+	Command bool
 }
 
-// GuardCommand wraps the handler of an AdminServer command that changes state. It ignores unknown
-// parameters, as ZooKeeper does, unless they would limit the change.
-func GuardCommand(next http.HandlerFunc) http.HandlerFunc {
-	return guard(next, func(r *http.Request) error {
-		query, err := parseQuery(r)
-		if err != nil {
-			return err
-		}
-		for name := range query {
-			plain := strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
-			if lists("dry dryrun seen path prefix overwrite", plain) {
-				return fmt.Errorf("this command does not support the parameter %.64q: omit it to make the whole change anyway", name)
-			}
-		}
-		return refuseConditions(r)
-	})
+// Parameters returns the names of the query parameters.
+func (in *Input) Parameters() []string {
+	return strings.Fields(in.Single + " " + in.Repeated + " " + in.Booleans)
 }
 
-func guard(next http.HandlerFunc, check func(*http.Request) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if err := check(r); err != nil {
-			httpjson.Text(w, http.StatusBadRequest,
-				fmt.Sprintf("%.16s %.256s: %v", r.Method, r.URL.EscapedPath(), err))
-			return
-		}
-		next(w, r)
+// Check returns an error with status 400 if r has input that the endpoint would ignore. A handler
+// can therefore rely on a well-formed query, in which a parameter has one value unless it may
+// repeat.
+func (in *Input) Check(r *http.Request) error {
+	var err error
+	switch {
+	case in.Unchecked:
+	case in.Command:
+		err = checkCommand(r)
+	default:
+		err = in.check(r)
 	}
+	if err != nil {
+		return httpjson.BadRequest("%.16s %.256s: %w", r.Method, r.URL.EscapedPath(), err)
+	}
+	return nil
 }
 
 // Param returns r.URL.Query().Get(name), for a name without special characters. Unlike that, it
@@ -81,19 +76,24 @@ func Param(r *http.Request, name string) string {
 	return ""
 }
 
-// Bool returns a boolean parameter, which [Guard] has validated.
+// Bool returns a boolean parameter, which [Input.Check] has validated.
 func Bool(r *http.Request, name string) bool {
 	on, _ := strconv.ParseBool(Param(r, name))
 	return on
 }
 
-func (in Input) check(r *http.Request) error {
+func (in *Input) check(r *http.Request) error {
 	query, err := parseQuery(r)
 	if err != nil {
 		return err
 	}
-	delete(query, "_") // clients add it to bypass caches
-	for _, name := range slices.Sorted(maps.Keys(query)) {
+	delete(query, "_")            // clients add it to bypass caches
+	names := make([]string, 0, 8) // stays on the stack, unlike the result of slices.Sorted
+	for name := range query {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
 		if err := in.checkParameter(name, query[name]); err != nil {
 			return err
 		}
@@ -108,18 +108,18 @@ func (in Input) check(r *http.Request) error {
 	return nil
 }
 
-func (in Input) checkParameter(name string, values []string) error {
-	if !lists(in.single, name) && !lists(in.repeated, name) && !lists(in.booleans, name) {
-		if hint := in.hints[name]; hint != "" {
+func (in *Input) checkParameter(name string, values []string) error {
+	if !lists(in.Single, name) && !lists(in.Repeated, name) && !lists(in.Booleans, name) {
+		if hint := in.Hints[name]; hint != "" {
 			return fmt.Errorf("unknown parameter %q: %s; %s", name, hint, in.usage())
 		}
 		return fmt.Errorf("unknown parameter %.64q: %s", name, in.usage())
 	}
-	if !lists(in.repeated, name) && len(slices.Compact(values)) > 1 {
+	if !lists(in.Repeated, name) && len(slices.Compact(values)) > 1 {
 		return fmt.Errorf("the parameter %s has different values: pass only one", name)
 	}
 	// An empty boolean is refused too: it is an unset variable, or a bare name that means true.
-	if lists(in.booleans, name) {
+	if lists(in.Booleans, name) {
 		if _, err := strconv.ParseBool(values[0]); err != nil {
 			return fmt.Errorf("%s=%.64q: want true or false", name, values[0])
 		}
@@ -127,8 +127,22 @@ func (in Input) checkParameter(name string, values []string) error {
 	return nil
 }
 
+func checkCommand(r *http.Request) error {
+	query, err := parseQuery(r)
+	if err != nil {
+		return err
+	}
+	for name := range query {
+		plain := strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
+		if lists("dry dryrun seen path prefix overwrite", plain) {
+			return fmt.Errorf("this command does not support the parameter %.64q: omit it to make the whole change anyway", name)
+		}
+	}
+	return refuseConditions(r)
+}
+
 // usage lists the valid parameters, for an error message.
-func (in Input) usage() string {
+func (in *Input) usage() string {
 	if names := in.Parameters(); len(names) > 0 {
 		return "the valid query parameters are " + strings.Join(names, ", ")
 	}
@@ -160,4 +174,14 @@ func refuseConditions(r *http.Request) error {
 		}
 	}
 	return nil
+}
+
+// lists reports whether name is in a list that is separated by spaces.
+func lists(names, name string) bool {
+	for listed := range strings.FieldsSeq(names) {
+		if listed == name {
+			return true
+		}
+	}
+	return false
 }
