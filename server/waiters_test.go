@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -285,34 +284,57 @@ func TestWaitersLeaveHalfOfDescriptorsForZooKeeperClients(t *testing.T) {
 	}
 }
 
+// Equal polls share their reads within a handler, whose keys have no identity. The user blue joins
+// the poll of red, who alone may read its path.
 func TestPollsOfDifferentIdentitiesShareNothing(t *testing.T) {
 	t.Parallel()
-	s := startTeamServer(t)
-	const path = "/config/red/secret"
-	responses := map[string]chan *httptest.ResponseRecorder{}
-	poll := func(user string) {
-		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet,
-			"https://localhost/v1/config/value?index=0&wait=10m&path="+path, nil)
-		r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
-		response := make(chan *httptest.ResponseRecorder, 1)
-		responses[user] = response
-		go func() {
-			w := httptest.NewRecorder()
-			s.AdminHandler().ServeHTTP(w, r)
-			response <- w
-		}()
-	}
-	poll("red")
-	polltest.Until(t, "the poll waits", time.Millisecond, time.Minute, func() bool {
-		return s.admin.waiting.inUse() == 1
-	})
-	poll("blue")
+	const secret = "hunter2"
+	writeValue := lockCall{method: "PUT", target: "/v1/config/value", query: "path=/config/red", body: secret}
+	for name, c := range map[string]struct {
+		target, query string
+		change        lockCall
+		status        int // of the change
+	}{
+		"value":   {"/v1/config/value", "path=/config/red", writeValue, http.StatusOK},
+		"listing": {"/v1/config/values", "path=/config/red", writeValue, http.StatusOK},
+		"service": {
+			"/v1/services/red", "",
+			lockCall{method: "PUT", target: "/v1/services/red/" + secret + ":80"}, http.StatusCreated,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startTeamServer(t)
+			get := func(user, query string) *httptest.ResponseRecorder {
+				r := httptest.NewRequestWithContext(t.Context(), http.MethodGet,
+					"https://localhost"+c.target+"?"+c.query+query, nil)
+				r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
+				w := httptest.NewRecorder()
+				s.AdminHandler().ServeHTTP(w, r)
+				return w
+			}
+			var current struct{ Index uint64 }
+			mustDo(t, "read the index", json.Unmarshal(get("red", "").Body.Bytes(), &current))
+			poll := fmt.Sprintf("&index=%d&wait=1m", current.Index)
 
-	_, err := data.Put(t.Context(), s.super, path, []byte("hunter2"))
-	mustDo(t, "create the value", err)
-	for user, want := range map[string]int{"red": 200, "blue": 403} {
-		if w := <-responses[user]; w.Code != want {
-			t.Errorf("poll of %s = %d %s, want %d", user, w.Code, w.Body, want)
-		}
+			red, blue := make(chan *httptest.ResponseRecorder, 1), make(chan *httptest.ResponseRecorder, 1)
+			go func() { red <- get("red", poll) }()
+			polltest.Until(t, "the poll of red waits", time.Millisecond, time.Minute, func() bool {
+				return s.admin.waiting.inUse() == 1
+			})
+			go func() { blue <- get("blue", poll) }()
+			polltest.Until(t, "the poll of blue waits or has ended", time.Millisecond, time.Minute, func() bool {
+				return s.admin.waiting.inUse() == 2 || len(blue) == 1
+			})
+			c.change.user = "red"
+			c.change.expect(t, s.Server, c.status)
+
+			if w := <-red; w.Code != http.StatusOK || !strings.Contains(w.Body.String(), secret) {
+				t.Errorf("poll of red = %d %s, want 200 with %s", w.Code, w.Body, secret)
+			}
+			if w := <-blue; w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), secret) {
+				t.Errorf("poll of blue = %d %s, want 403 without %s", w.Code, w.Body, secret)
+			}
+		})
 	}
 }

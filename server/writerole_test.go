@@ -20,7 +20,7 @@ blue: {role: write, certificate: "CN=blue", token: ` + tokenPrefix + `blue}
 root: {role: write, certificate: "CN=root", token: ` + tokenPrefix + `root}
 `
 
-// teamServer is a member at which only the team red may use /locks and /config/red.
+// teamServer is a member at which only the team red may use /locks, /config/red and /services/red.
 type teamServer struct {
 	*Server
 	super data.Tree
@@ -44,7 +44,7 @@ func startTeamServer(t *testing.T) teamServer {
 	mustDo(t, "wait for the member", node.Ready(t.Context()))
 
 	s.super = superReader{node, tiers.As(node.Tier(), identity.Super())}
-	for _, path := range []string{"/locks", "/config/red"} {
+	for _, path := range []string{"/locks", "/config/red", "/services/red"} {
 		_, err = data.Put(t.Context(), s.super, path, nil)
 		mustDo(t, "create "+path, err)
 		_, err = tiers.Do(t.Context(), s.super.Tier(), tiers.Txn{Ops: []tiers.Op{{
