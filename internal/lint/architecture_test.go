@@ -102,6 +102,10 @@ var walls = []struct{ packages, except, importers []string }{
 			"internal/recipe/servicejson"},
 	},
 	{
+		packages:  []string{"internal/admin/httpapi"},
+		importers: []string{"internal/admin", "server"},
+	},
+	{
 		packages:  []string{"internal/datadir"},
 		importers: []string{"internal/datadir", "coord!", "coord/internal"},
 		except:    []string{"internal/datadir/transfer"},
