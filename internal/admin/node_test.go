@@ -62,6 +62,14 @@ func TestBackupsAndRestoresRunOnlyOnOpenNodeThatAllowsThem(t *testing.T) {
 	}
 }
 
+func TestAgentRefusesMemberOperationsBeforeCheckingThem(t *testing.T) {
+	for _, endpoint := range []string{"POST /v1/backup/stored", "POST /v1/routes", "POST /v1/restore"} {
+		if w := sendConfirmed(t, Config{}, endpoint, ""); w.Code != http.StatusNotImplemented {
+			t.Errorf("%s at an agent = %d %s, want 501", endpoint, w.Code, w.Body)
+		}
+	}
+}
+
 func TestInvalidBackupIsBadRequest(t *testing.T) {
 	cfg := Config{Node: FakeNode{Called: func(string) error { return coord.ErrBackup }}.Open}
 	for endpoint, confirm := range map[string]string{

@@ -1,9 +1,12 @@
 package admin
 
 import (
+	"io"
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/admin/httpapi"
 )
 
 func TestAnonymousDiscoveryRoleGrantsOnlyDiscoveryEndpoints(t *testing.T) {
@@ -40,6 +43,28 @@ func TestAnonymousDiscoveryRoleGrantsOnlyDiscoveryEndpoints(t *testing.T) {
 					t.Errorf("role %v: %s with a wrong token = %d, want 403", role, request, code)
 				}
 			}
+		}
+	}
+}
+
+func TestOpenDiscoveryKeepsUsersAndRefusesReboundHosts(t *testing.T) {
+	users := func() []User { return []User{{Name: "web", Role: Registers, Subject: "CN=web,C=DE"}} }
+	h := FakeHandlerWith(t, Config{Access: &Access{Discovery: Reads, Users: users}},
+		func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, httpapi.CallerOf(r).Name) })
+	for name, c := range map[string]struct {
+		host, subject string
+		status        int
+		text          string
+	}{
+		"no credential": {"localhost", "", http.StatusOK, "anonymous"},
+		"certificate":   {"localhost", "web", http.StatusOK, "web"},
+		"rebound name":  {"page.example", "", http.StatusUnauthorized, "authentication required"},
+	} {
+		r := testRequest{
+			method: "GET", path: "/v1/services", from: loopbackIP, to: loopbackIP, host: c.host, subject: c.subject,
+		}
+		if status, text := r.status(t, h); status != c.status || !strings.HasPrefix(text, c.text) {
+			t.Errorf("%s: response = %d %s, want %d %s", name, status, text, c.status, c.text)
 		}
 	}
 }
