@@ -5,6 +5,7 @@ import json
 import sys
 from pathlib import Path
 from urllib.parse import quote
+from urllib.request import Request, urlopen
 
 import harness
 from harness import Agent, scratch, single, until
@@ -138,6 +139,26 @@ def the_delete_dialog_promises_a_restore_only_for_leaves():
         page.check_layout()
         page.write("typed", "shop" + Keys.ENTER)
         page.shows("znode", "does not exist")
+
+
+def a_ttl_znode_is_marked_and_can_only_be_deleted():
+    with console() as (member, client, page):
+        url = f"http://{member.admin}/v1/config/value?path=/config/flag&ttl=1h"
+        for value in b"first", b"second":
+            urlopen(Request(url, value, {"Authorization": "Bearer " + token_of("change")}, method="PUT"), timeout=30).close()
+        page.open("/config/flag")
+        page.shows("znode", "has a TTL", "delete the znode first")
+        page.click("versions", "version 0")
+        page.shows("versions", "oldest retained version")
+        page.lacks("main", "Edit", "Roll back")
+        page.check_layout()
+
+        page.click("znode", "Delete")
+        page.click("dialog", "Delete")
+        page.shows("versions", "deleted")
+        client.create("/config/flag", b"permanent")
+        page.shows("znode", "permanent", "Edit")
+        page.lacks("znode", "TTL")
 
 
 def the_editor_preserves_bytes_and_json():
@@ -298,6 +319,7 @@ if __name__ == "__main__":
     sys.exit(harness.run([
         members_and_agents_show_tiers_and_refuse_impossible_changes,
         the_delete_dialog_promises_a_restore_only_for_leaves,
+        a_ttl_znode_is_marked_and_can_only_be_deleted,
         the_editor_preserves_bytes_and_json,
         binary_values_have_a_hex_view,
         long_lists_are_complete_and_back_keeps_the_position,

@@ -49,6 +49,8 @@ type shownZnode struct {
 	// ChangedZxid is the hexadecimal zxid of the last change to the data.
 	ChangedZxid string `json:"changed_zxid"`
 	Owner       string `json:"owner,omitempty"` // the session of an ephemeral znode
+	// HasTTL marks a TTL znode. Like the ACL, it is omitted by an agent that reaches no member.
+	HasTTL bool `json:"has_ttl,omitempty"`
 	// Value is a preview of the znode's data, if that is text. Cut is set if the preview is
 	// truncated; /v1/tree/value returns the complete data.
 	Value  string `json:"value,omitempty"`
@@ -136,7 +138,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		ChildCount: len(names), ChildOffset: first,
 	}
 	z.setTiers(t.Tier())
-	z.ACL = readShownACL(r.Context(), t, path)
+	z.readACL(r.Context(), t)
 	if v.Stat.EphemeralOwner != 0 {
 		z.Owner = v.Stat.EphemeralOwner.String()
 	}
@@ -191,16 +193,14 @@ func childPage(query url.Values, names []string) (first, end int, err error) {
 	return first, min(len(names), first+limit), nil
 }
 
-// readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned
-// agent can still show cached values, but needs a member for ACLs.
-func readShownACL(ctx context.Context, t data.Tree, path string) []api.ACLEntry {
+// readACL fills in the redacted ACL and HasTTL, unless they are unavailable. A partitioned agent
+// can still show cached values, but needs a member for these.
+func (z *shownZnode) readACL(ctx context.Context, t data.Tree) {
 	ctx, cancel := context.WithTimeout(ctx, aclTimeout)
 	defer cancel()
-	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
-	if err != nil {
-		return nil
+	if v, err := t.Tier().Read(ctx, tiers.Query{Path: z.Path, Want: tiers.WantACL}); err == nil {
+		z.ACL, z.HasTTL = redactDigests(api.FormatACL(v.ACL)), v.HasTTL
 	}
-	return redactDigests(api.FormatACL(v.ACL))
 }
 
 // redactDigests replaces password hashes with "x", as ZooKeeper does.

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -136,5 +138,21 @@ func TestFindListsEmptyValuesButNoDirectories(t *testing.T) {
 	v, err := tier.Read(t.Context(), tiers.Query{Path: "/c/emptied", Want: tiers.WantStat})
 	if got := w.Header().Get("Strata-Changed-Zxid"); err != nil || got != v.Stat.Mzxid.String() {
 		t.Errorf("Strata-Changed-Zxid = %q, want %v (%v)", got, v.Stat.Mzxid, err)
+	}
+}
+
+func TestTreeMarksTTLZnode(t *testing.T) {
+	t.Parallel()
+	tier := memtier.New(memtier.Options{})
+	defer tier.Close()
+	if _, err := data.Put(t.Context(), treeNode{tier}, "/hosts/h1", nil, data.TTL(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]bool{"/hosts": false, "/hosts/h1": true} {
+		r := httptest.NewRequestWithContext(t.Context(), "GET", "/v1/tree?path="+path, nil)
+		z, err := showZnode(r, treeNode{tier})
+		if err != nil || z.(*shownZnode).HasTTL != want {
+			t.Errorf("znode %s = %+v, %v, want HasTTL %t", path, z, err, want)
+		}
 	}
 }

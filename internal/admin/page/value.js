@@ -148,7 +148,8 @@ async function remove() {
 }
 
 function history() {
-  const {log, compared, listed = versionsPerStep} = shown;
+  const {znode, log, compared, listed = versionsPerStep} = shown,
+    mayRollBack = mayChange() && !znode?.has_ttl;
   return [
     h("h3", {}, "Version history", soft(count(log.length, "version"))),
     h(
@@ -179,7 +180,7 @@ function history() {
               "div",
               {},
               diff(compared.text),
-              mayChange() && i > 0 && !v.deleted && button("Roll back", () => back(v.version)),
+              mayRollBack && i > 0 && !v.deleted && button("Roll back", () => back(v.version)),
             ),
         ),
       ),
@@ -235,18 +236,21 @@ function details() {
       {class: "soft facts"},
       facts.map((f) => h("span", {}, f)),
       znode.owner && h("span", {}, "ephemeral, owned by session " + znode.owner),
+      znode.has_ttl && h("span", {}, "has a TTL"),
     ),
     tierSummary(znode),
     preview.view(znode),
     h(
       "p",
       {class: "actions"},
-      changes && maySave(path) && button("Edit", () => edit(znode, version)),
+      changes && maySave(path) && !znode.has_ttl && button("Edit", () => edit(znode, version)),
       znode.size > 0 && button("Download", () => download(path)),
       znode.owner && endSessionButton(znode.owner),
       changes && !reserved && button("Delete", remove, "danger"),
     ),
     restriction && nothing(restriction),
+    znode.has_ttl &&
+      nothing("This znode expires unless its application renews it. To store a permanent value here, delete the znode first."),
     unknown && nothing("This value is read-only and may be stale, because the server cannot read its version history now."),
     !mayChange() && nothing('To change znodes, sign in as a user with the "change" role.'),
     znode.acl && acl(znode.acl),

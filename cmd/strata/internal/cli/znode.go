@@ -92,6 +92,8 @@ type ZnodeRecord struct {
 	// unless the mark is consistent.
 	Last bool   `json:"last,omitempty"`
 	Zxid string `json:"zxid,omitempty"`
+	// HasTTL marks a TTL znode. Only "strata stat" sets it, because a Stat does not include it.
+	HasTTL bool `json:"has_ttl,omitempty"`
 	*statRecord
 }
 

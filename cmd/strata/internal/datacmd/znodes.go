@@ -96,9 +96,10 @@ any trailing newline. Put "--" before a value that starts with a dash: strata se
 func NewStat() *cobra.Command {
 	c := &cli.ZnodeCommand{}
 	return c.Register(&cobra.Command{
-		Use:     "stat PATH",
-		Short:   "Show the metadata of a znode",
-		Long:    "Show the version, timestamps, size, number of children and owner of a znode.",
+		Use:   "stat PATH",
+		Short: "Show the metadata of a znode",
+		Long: `Show the version, timestamps, size, number of children and owner of a znode, and whether it has
+a TTL.`,
 		Example: "  strata stat /config/limits",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -108,7 +109,13 @@ func NewStat() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.Print(cmd, cli.NewZnodeRecord(args[0], &stat), statText(args[0], &stat))
+			v, err := t.Tier().Read(ctx, tiers.Query{Path: args[0], Want: tiers.WantACL})
+			if err != nil {
+				return err
+			}
+			r := cli.NewZnodeRecord(args[0], &stat)
+			r.HasTTL = v.HasTTL
+			return c.Print(cmd, r, statText(r))
 		}),
 	})
 }
@@ -190,16 +197,18 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 // size.
 func hasValue(e *data.Event) bool { return len(e.Value) == int(e.Stat.DataLength) }
 
-// statText formats a Stat with one property per line.
-func statText(path string, s *tiers.Stat) string {
-	r := cli.NewZnodeRecord(path, s)
+// statText formats a znode's metadata with one property per line.
+func statText(r *cli.ZnodeRecord) string {
 	text := fmt.Sprintf("path      %s\nversion   %d, modified %s, zxid %s\ncreated   %s, zxid %s\n"+
 		"size      %s\nchildren  %d, last changed by zxid %s\n",
-		path, r.Version, r.Changed.Format(time.RFC3339), r.ChangedZxid,
+		r.Path, r.Version, r.Changed.Format(time.RFC3339), r.ChangedZxid,
 		r.Created.Format(time.RFC3339), r.CreatedZxid, cli.FormatSize(int64(r.Size)), r.NumChildren,
 		r.ChildrenZxid)
 	if r.Owner != "" {
 		text += fmt.Sprintf("ephemeral owned by session %s\n", r.Owner)
+	}
+	if r.HasTTL {
+		text += "expires   has a TTL, which each write restarts\n"
 	}
 	return text
 }
