@@ -15,6 +15,7 @@ var (
 	ErrTooLarge      = tiers.ErrTooLarge      // the request exceeds a size limit
 	ErrQuotaExceeded = tiers.ErrQuotaExceeded // the write exceeds a quota
 	ErrContract      = tiers.ErrContract      // the path's tier does not support the operation
+	ErrHasTTL        = tiers.ErrHasTTL        // the configuration would expire with its znode
 )
 
 // These errors are transient. Retry with a backoff, and stop when the context is done.

@@ -53,6 +53,9 @@ var (
 	ErrNoHistory = ctxerr.NewResult("version history is not enabled for this path")
 	// ErrNoRevision means that the requested version never existed or is no longer retained.
 	ErrNoRevision = ctxerr.NewResult("version is not in the retained history")
+	// ErrHasTTL means that configuration was not written, because it would expire with its znode.
+	// Package config returns it; tiers accept such a write, as ZooKeeper does.
+	ErrHasTTL = ctxerr.NewResult("znode has a TTL")
 )
 
 // OpError wraps an error with the operation that failed and the path of its znode.

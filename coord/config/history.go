@@ -82,6 +82,11 @@ func readFullValue(ctx context.Context, node Node, path string, data []byte) ([]
 // Put unconditionally sets the value of the znode at path, and stores the message in its version
 // history. It creates the znode and its parents if they are missing. The write is authorized with
 // the given identities.
+//
+// Put fails with strata.ErrHasTTL if the znode has a TTL, because the value would expire with it.
+// Delete the znode first, or renew it with package data. The check is skipped if the caller may not
+// read the znode, or if that read fails. On an eventual route, it can miss a znode that has just
+// been created at another member.
 func Put(
 	ctx context.Context, node Node, path string, value []byte, message string, as ...tiers.Identity,
 ) (tiers.Stat, error) {
@@ -94,8 +99,8 @@ func Put(
 // overwrites concurrent changes; [RollbackIf] does not.
 //
 // Errors: those of At; strata.ErrBadArguments for the current version or a deletion;
-// strata.ErrNoAuth if the caller may not restore an ACL, or if the current ACL would disclose a
-// protected version.
+// strata.ErrHasTTL as for [Put]; strata.ErrNoAuth if the caller may not restore an ACL, or if the
+// current ACL would disclose a protected version.
 //
 // Readers that were added to the original znode's ACL do not block a rollback, because only its
 // administrators can add them. If a znode was made world-readable before it was deleted, the ACL of

@@ -45,6 +45,8 @@ type Value[T any] struct {
 	// goroutine writes it.
 	checked atomic.Pointer[checkResult]
 
+	permanent atomic.Int64 // see writer.permanent
+
 	// download is the running fetch of a value that is stored in chunks, or nil. It belongs to Bind
 	// first, and then to the run goroutine.
 	download *download

@@ -16,7 +16,8 @@ import (
 
 // Set unconditionally replaces the value, creating the znode and its parents if they are missing.
 // For a read-modify-write, use [Value.Update], which does not overwrite concurrent changes. With a
-// built-in [Format], Set fails rather than store the mask of a secret.
+// built-in [Format], Set fails rather than store the mask of a secret. It fails with
+// strata.ErrHasTTL if the znode has a TTL; see [Put].
 //
 // When Set returns nil, Load on this Value returns t or a newer value; other processes see it
 // shortly afterwards. After strata.ErrUnknownOutcome, the value may or may not have been written,
@@ -64,8 +65,8 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 // When Update returns nil, Load returns the new value or a newer one. Nothing is written if f
 // leaves an existing value unchanged or returns an error, which Update returns unwrapped. Update
 // fails with a [*DecodeError] if the current data is invalid, and with strata.ErrContract on routes
-// without versions, such as eventual routes. After strata.ErrUnknownOutcome, the change may or may
-// not have been written.
+// without versions, such as eventual routes. Like Set, it does not write to a znode that has a TTL.
+// After strata.ErrUnknownOutcome, the change may or may not have been written.
 func (v *Value[T]) Update(ctx context.Context, f func(*T) error) error {
 	return v.Because("").Update(ctx, f)
 }
@@ -229,7 +230,7 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 
 // writer returns the writer for c. The Value's tier already carries its identities.
 func (c Change[T]) writer() *writer {
-	w := &writer{tier: c.v.tier, message: c.message}
+	w := &writer{tier: c.v.staging.Tier, message: c.message, permanent: &c.v.permanent}
 	if len(c.v.identities) > 0 {
 		w.acl = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
 	}

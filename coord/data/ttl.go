@@ -43,7 +43,7 @@ func readTTLTarget(ctx context.Context, t tiers.Tier, path string, fresh bool) (
 	case v.MarksTTLs && !v.HasTTL:
 		z.refusal = errNoTTL
 	case c.ExtendedOps:
-		z.guard = []tiers.Op{{Kind: tiers.OpCheckCzxid, Path: path, AsOf: v.Stat.Czxid}}
+		z.guard = []tiers.Op{steps.SameZnode(path, v.Stat.Czxid)}
 	}
 	return z, nil
 }

@@ -78,7 +78,8 @@ func (p *Plan) Changes() int { return len(p.Changed()) }
 // Prepare reads the current values and computes the changes that release r would make, without
 // writing anything. It fails if r is invalid or a read fails. It returns a [*ChangedError] if a
 // path does not have the version that [Change.Base] requires, and strata.ErrContract for paths on
-// eventual routes.
+// eventual routes. A release can delete a znode that has a TTL, but a value for it would expire, so
+// Prepare fails with strata.ErrHasTTL, even if the znode already holds that value.
 func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -106,7 +107,21 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	if len(changed.Changes) > 0 {
 		return nil, changed
 	}
+	if err := p.refuseTTLs(ctx); err != nil {
+		return nil, fmt.Errorf("release %s: %w", r.Name, err)
+	}
 	return p, nil
+}
+
+// refuseTTLs returns tiers.ErrHasTTL if the plan has a value for a znode that will expire. Apply
+// detects a znode that is created or recreated afterwards.
+func (p *Plan) refuseTTLs(ctx context.Context) error {
+	return steps.Each(len(p.Steps), func(i int) (err error) {
+		if s := &p.Steps[i]; s.Exists && !s.Delete {
+			_, err = steps.RefuseTTL(ctx, p.asCaller(), s.Path, false)
+		}
+		return err
+	})
 }
 
 // asCaller returns a tier that reads and writes with the ACL identities in Release.As.

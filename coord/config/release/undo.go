@@ -23,7 +23,8 @@ import (
 //
 // Errors: ErrNoRelease; a *ChangedError if a value differs; tiers.ErrNoHistory or
 // tiers.ErrNoRevision if a version is no longer retained; strata.ErrNoAuth if the caller may not
-// restore an ACL, or if the current ACL would disclose a protected version.
+// restore an ACL, or if the current ACL would disclose a protected version; strata.ErrHasTTL as for
+// [Prepare].
 func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan, error) {
 	r, err := Get(ctx, t, name)
 	if err != nil {
@@ -44,6 +45,9 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 		err = steps.Each(len(p.Steps), func(i int) error {
 			return r.invert(ctx, tier, as, &r.Changes[i], &p.Steps[i])
 		})
+	}
+	if err == nil {
+		err = p.refuseTTLs(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("roll back release %s: %w", name, err)

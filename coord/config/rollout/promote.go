@@ -63,7 +63,7 @@ func isPermanent(err error) bool {
 	_, changed := errors.AsType[*release.ChangedError](err)
 	return changed || slices.ContainsFunc([]error{
 		release.ErrNameTaken, release.ErrNothing, tiers.ErrBadValue, tiers.ErrNoAuth,
-		tiers.ErrNoNode, tiers.ErrNotEmpty, tiers.ErrTooLarge, tiers.ErrContract,
+		tiers.ErrNoNode, tiers.ErrNotEmpty, tiers.ErrTooLarge, tiers.ErrContract, tiers.ErrHasTTL,
 	}, func(target error) bool { return errors.Is(err, target) })
 }
 

@@ -27,6 +27,7 @@ var statuses = []Mapping{
 	{tiers.ErrNotEmpty, http.StatusConflict},
 	{tiers.ErrBadVersion, http.StatusConflict},
 	{tiers.ErrEphemeral, http.StatusConflict},
+	{tiers.ErrHasTTL, http.StatusConflict},
 	{tiers.ErrNoHistory, http.StatusConflict},
 	{tiers.ErrContract, http.StatusConflict},
 	{tiers.ErrBadValue, http.StatusUnprocessableEntity},

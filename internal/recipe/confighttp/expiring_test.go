@@ -38,11 +38,7 @@ func TestExpiringValueLivesWhileRenewedAndWakesLongPoll(t *testing.T) {
 
 		const renewals, retained = 120, 101
 		for i := range renewals {
-			target := "value?ttl=3s"
-			if i == renewals-1 {
-				target = "value?" // restarts the existing TTL
-			}
-			w := servers[i%2].send(http.MethodPut, target, "")
+			w := servers[i%2].send(http.MethodPut, "value?ttl=3s", "")
 			var written confighttp.Written
 			if err := json.Unmarshal(w.Body.Bytes(), &written); err != nil || written.Version != int64(i) {
 				t.Fatalf("PUT = %d %s, want version %d", w.Code, w.Body, i)
@@ -79,6 +75,18 @@ func TestExpiringValueLivesWhileRenewedAndWakesLongPoll(t *testing.T) {
 			t.Errorf("PUT of a large value = %d %s, want 413", w.Code, w.Body)
 		}
 	})
+}
+
+func TestWritesWithoutTTLRefuseExpiringValue(t *testing.T) {
+	f := newFixture(t)
+	f.send(http.MethodPut, "value?ttl=1h", "")
+	f.send(http.MethodPut, "value?ttl=1h", "")
+	for _, target := range []string{"value?", "value?seen=1", "rollback?version=0"} {
+		w := f.send(http.MethodPut, target, "")
+		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "has a TTL") {
+			t.Errorf("PUT %s = %d %s, want 409 because of the TTL", target, w.Code, w.Body)
+		}
+	}
 }
 
 func TestPutWithTTLRefusesValueWithChildren(t *testing.T) {

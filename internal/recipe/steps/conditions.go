@@ -14,6 +14,11 @@ func Unchanged(path string, stat *tiers.Stat) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheckMzxid, Path: path, AsOf: stat.Mzxid}
 }
 
+// SameZnode returns the check that the znode at path is still the one that czxid created.
+func SameZnode(path string, czxid tiers.Zxid) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCheckCzxid, Path: path, AsOf: czxid}
+}
+
 // Do is like tiers.Do for a transaction that may contain extended operations. If the tier does not
 // support one of them, it fails with tiers.ErrContract and changes nothing.
 func Do(ctx context.Context, t tiers.Tier, txn tiers.Txn) (tiers.Receipt, error) {

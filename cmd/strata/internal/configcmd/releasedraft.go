@@ -106,8 +106,8 @@ func draftRelease(
 	ctx context.Context, t data.Tree, name string, paths []string, earlier map[string][]byte,
 ) (release.Release, error) {
 	r := release.Release{Name: name}
-	for _, path := range paths {
-		r.Changes = append(r.Changes, release.Change{Path: path})
+	for _, path := range paths { // the plan only reads the values, and any znode can be deleted
+		r.Changes = append(r.Changes, release.Change{Path: path, Delete: true})
 	}
 	p, err := release.Prepare(ctx, t, r)
 	if err != nil {
