@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/format/manifest"
 	"github.com/strata-coord/strata/internal/recipe/steps"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -241,35 +240,22 @@ func TestPutNeedsNoReadPermission(t *testing.T) {
 	})
 }
 
-func TestTTLCheckDoesNotProlongFailureInOutage(t *testing.T) {
-	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		for name, x := range map[string]struct {
-			node config.Node
-			cut  func()
-		}{
-			"member":               {c.Node(0), func() { c.Isolate(0) }},
-			"agent":                {c.agent, func() { c.Isolate(members) }},
-			"agent without quorum": {c.agent, func() { c.Partition([]int{0, members}, []int{1}, []int{2}) }},
-		} {
-			timeToFail := func(put func() (tiers.Stat, error)) time.Duration {
-				c.Heal()
-				c.WaitReady()
-				if _, err := put(); err != nil {
-					t.Fatalf("%s: write before the outage: %v", name, err)
-				}
-				x.cut()
-				start := time.Now()
-				_, err := put()
-				if !retry.Transient(err) {
-					t.Errorf("%s: write = %v, want a transient error", name, err)
-				}
-				return time.Since(start)
-			}
-			plain := timeToFail(func() (tiers.Stat, error) { return data.Put(t.Context(), x.node, path, nil) })
-			checked := timeToFail(func() (tiers.Stat, error) { return config.Put(t.Context(), x.node, path, nil, "") })
-			if checked > plain+2*time.Second {
-				t.Errorf("%s: Put failed after %v, and an unchecked write after %v", name, checked, plain)
-			}
+// unresponsiveTier never responds to a check, like a member that lags and has lost its quorum.
+type unresponsiveTier struct{ tiers.Tier }
+
+func (l unresponsiveTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Want == tiers.WantACL {
+		<-ctx.Done()
+	}
+	return l.Tier.Read(ctx, q)
+}
+
+func TestPutDoesNotWaitIndefinitelyForCheck(t *testing.T) {
+	withCheckedTier(t, func(t *testing.T, c *checkedTier, _, _ config.Node) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := config.Put(ctx, apptier.View{Tree: unresponsiveTier{c}}, "/flag", nil, ""); err != nil {
+			t.Errorf("Put = %v, want nil", err)
 		}
 	})
 }
