@@ -1,6 +1,9 @@
 package discoveryhttp
 
-import "time"
+import (
+	"os"
+	"time"
+)
 
 // Routes returns the number of operations that the handler serves.
 func Routes() int { return len(new(Handler).routes()) }
@@ -12,5 +15,17 @@ func (s Storage) WithClock(boot string, skew time.Duration) Storage {
 		now := time.Now()
 		return timestamp{now.Add(skew).UnixNano(), boot, time.Duration(now.UnixNano())}
 	}
+	return s
+}
+
+// WithDisk returns s on a disk that calls access for each sync, and whenever a registration is read
+// or written. An error fails the sync. It must follow WithClock.
+func (s Storage) WithDisk(access func() error) Storage {
+	now := s.now
+	s.now = func() timestamp {
+		_ = access()
+		return now()
+	}
+	s.disk.Fsync = func(*os.File) error { return access() }
 	return s
 }

@@ -55,7 +55,7 @@ type registration struct {
 	// disk waits to be registered again.
 	reg    *discovery.Registration
 	latest *request // the latest request; nil if the instance is not registered
-	saved  *request // the request in the store; nil if there is none
+	saved  bool     // the store has the registration, or has queued it
 	until  time.Time
 	timer  *time.Timer // calls expire at until
 
@@ -148,7 +148,7 @@ func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration,
 
 func (g *registrar) release(at instanceKey, x *registration) {
 	if x.latest == nil && !x.gone {
-		if x.saved != nil {
+		if x.saved {
 			g.forget(at, x)
 		}
 		x.gone = true
@@ -409,7 +409,7 @@ func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 	held := x.latest != nil
 	if g.store != nil { // first, so that a crash cannot resurrect the instance
 		g.forget(at, x)
-		g.store.sync()
+		g.store.flush()
 	}
 	if x.reg != nil {
 		err = x.reg.Close()

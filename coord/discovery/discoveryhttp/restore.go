@@ -29,7 +29,7 @@ var errMoved = errors.New("another process has registered the instance")
 // startStore loads the registrations from disk, and keeps their files up to date until the
 // registrar stops.
 func (g *registrar) startStore() {
-	g.load()
+	g.store.start(g.load)
 	g.work.Go(func() {
 		tick := align.NewTicker(reconcileInterval)
 		defer tick.Stop()
@@ -39,27 +39,28 @@ func (g *registrar) startStore() {
 				return
 			case <-tick.C:
 			}
-			if !g.store.isOpen.Load() {
-				g.load()
-			}
 			g.reconcile()
+			g.store.retry()
 		}
 	})
 }
 
-// load reads the registrations from disk and begins to register them again. Clients can renew and
-// delete them immediately, and they expire as usual, even if the cluster is unreachable. For one
-// that has already expired, the znode that the previous process left is deleted immediately.
-func (g *registrar) load() {
+// load begins to register the instances that were read from disk. Clients can renew and delete
+// them immediately, and they expire as usual, even if the cluster is unreachable. For one that has
+// already expired, the znode that the previous process left is deleted immediately.
+func (g *registrar) load(records []*record) {
 	g.mu.Lock() // excludes requests and timers until the records are in g.all
 	defer g.mu.Unlock()
+	if g.over {
+		return
+	}
 	pending := make(map[instanceKey]*registration)
-	for _, r := range g.store.open() {
+	for _, r := range records {
 		at := r.key()
-		if g.all[at] != nil { // a request arrived before the store was open
+		if g.all[at] != nil || g.store.isOutdated(at) { // a request arrived before the store was open
 			continue
 		}
-		x := &registration{turn: make(chan struct{}, 1), latest: r.Request, saved: r.Request}
+		x := &registration{turn: make(chan struct{}, 1), latest: r.Request, saved: true}
 		g.extend(at, x, r.remaining)
 		g.all[at], pending[at] = x, x
 	}
@@ -150,47 +151,35 @@ func (g *registrar) restore(at instanceKey, x *registration) (done bool) {
 }
 
 // reconcile forgets the instances that another process has taken over, so that a restart cannot
-// restore one that was deleted there. It also retries failed writes to disk.
+// restore one that was deleted there.
 func (g *registrar) reconcile() {
 	g.mu.Lock()
 	all := maps.Clone(g.all)
 	g.mu.Unlock()
-	writable := true
 	for at, x := range all {
 		if !x.tryAcquire() {
 			continue
 		}
-		switch {
-		case x.replaced():
+		if x.replaced() {
 			x.end()
-		case x.saved == nil && writable:
-			writable = g.persist(at, x)
 		}
 		g.release(at, x)
 	}
-	g.store.flush()
 }
 
-// persist stores the request and deadline of a registration that the caller has locked. It returns
-// false if the write failed.
-func (g *registrar) persist(at instanceKey, x *registration) bool {
-	if g.store == nil || x.latest == nil {
-		return true
+// persist queues the request and deadline of a registration that the caller has locked.
+func (g *registrar) persist(at instanceKey, x *registration) {
+	if g.store != nil && x.latest != nil {
+		g.store.save(at, x.latest, x.until)
+		x.saved = true
 	}
-	renewed := x.saved != nil && x.saved.sameExceptLoad(x.latest) &&
-		g.store.renew(at, x.latest, x.until) == nil
-	if !renewed && g.store.save(at, x.latest, x.until) != nil {
-		x.saved = nil
-		return false
-	}
-	x.saved = x.latest
-	return true
 }
 
-// forget removes a registration from disk. The caller must hold the registration's lock.
+// forget queues the removal of a registration from disk. The caller must hold the registration's
+// lock.
 func (g *registrar) forget(at instanceKey, x *registration) {
 	g.store.remove(at)
-	x.saved = nil
+	x.saved = false
 }
 
 // tryAcquire locks a registration, or returns false if it is already locked.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
@@ -28,6 +29,7 @@ func storedIn(dir string) discoveryhttp.Config {
 // crashImage returns a copy of dir, as a process that is killed now would leave it.
 func crashImage(t *testing.T, dir string) string {
 	t.Helper()
+	synctest.Wait() // for the saves in the background
 	image := t.TempDir()
 	if err := os.CopyFS(image, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
@@ -37,6 +39,7 @@ func crashImage(t *testing.T, dir string) string {
 
 func recordFiles(t *testing.T, dir string) []string {
 	t.Helper()
+	synctest.Wait()
 	files, err := filepath.Glob(filepath.Join(dir, "*.instance"))
 	if err != nil {
 		t.Fatal(err)
@@ -117,6 +120,7 @@ func TestRenewalDoesNotReplaceRegistrationFile(t *testing.T) {
 		}
 		f.wantResponse(204, "", "PUT", api+"/a:1", "")
 		f.wantResponse(200, "", "PUT", api+"/a:1", `{"load": 0.123456789}`)
+		synctest.Wait()
 		before, _ := os.Stat(link)
 		if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
 			t.Errorf("a renewal replaced the file (%v)", err)

@@ -2,30 +2,28 @@ package discoveryhttp
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gofrs/flock"
 	"golang.org/x/time/rate"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
-	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Storage makes registrations survive a restart of the process for the rest of their TTL. A Handler
 // restores them in the background, except those that another process has taken over. Storage errors
 // are logged and retried; they never fail a request.
+//
+// A registration is saved in the background, so a crash can lose the latest changes. A DELETE, the
+// opening of a session, [New] and [Handler.Close] wait for the disk, but for at most a second. If
+// the process ends while its disk is stalled, a restart can therefore restore a deleted instance.
 //
 // Until the restarted process reaches a member, a PUT or DELETE of a stored registration returns
 // 503, but is recorded and applied later. A registration is restored even if the cluster has a new
@@ -42,7 +40,8 @@ type Storage struct {
 	// Logger receives storage errors. If nil, they are discarded.
 	Logger *slog.Logger
 
-	now func() timestamp // if nil, systemTime
+	now  func() timestamp // if nil, systemTime
+	disk atomicfile.FS
 }
 
 const (
@@ -59,28 +58,67 @@ const (
 	maxSessions = 64
 	// warnInterval rate-limits warnings about write errors.
 	warnInterval = time.Minute
+	// diskTimeout is how long a caller waits for the disk.
+	diskTimeout = time.Second
+	// maxRoundSaves is the number of files that a round saves concurrently. It limits the delay of
+	// a removal, and the threads that a stalled disk blocks.
+	maxRoundSaves = 32
 )
 
-var errStoreClosed = errors.New("the directory that stores HTTP service registrations is not open")
+var errDiskStalled = fmt.Errorf("the disk has not responded within %v", diskTimeout)
 
-// store keeps one file per registration, and the IDs of the sessions that may own their znodes. It
-// writes only while it holds the directory's lock. Its methods may be called concurrently, but not
-// for the same registration.
+// store keeps one file per registration, and the IDs of the sessions that may own their znodes. Its
+// methods may be called concurrently.
+//
+// Any access to a stalled disk blocks, so only the store's writer goroutine uses the disk, and never
+// while it holds mu. The other methods queue changes. A file has at most one queued change, which a
+// later one replaces, so the queue does not grow with the renewals during a stall.
+//
+// The writer works in rounds, and only while it holds the directory's lock. A round performs all
+// removals, stores the session IDs, releases the callers of flush, and then saves a few files. A
+// round begins after the previous one has ended, so a removal either replaces a queued save or
+// follows it. A save therefore never recreates a deleted file.
 type store struct {
 	Storage
 
-	lock      *flock.Flock
-	isOpen    atomic.Bool
-	attempted bool // acquire has been called; used only by acquire
-	warnings  rate.Sometimes
+	wake     notify.Signal // starts a round
+	done     chan struct{} // closed when the writer has released the directory
+	warnings rate.Sometimes
 
-	mu            sync.Mutex
-	sessions      []tiers.SessionID   // oldest first; guarded by mu
-	sessionsDirty bool                // sessions differs from its file; guarded by mu
-	obsolete      map[string]struct{} // files that are yet to be removed; guarded by mu
+	// These fields belong to the writer.
+	lock      *flock.Flock
+	attempted bool // acquire has been called
+
+	mu sync.Mutex // guards the fields below
+	// files has an entry for each registration's file that may exist, once isOpen is set. It holds
+	// the request in that file, or nil if that is unknown.
+	files  map[string]*request
+	isOpen bool // only the writer sets it
+
+	// The queue. A file is in at most one of these maps.
+	saves    map[string]*fileChange
+	removals map[string]*fileChange
+	failed   map[string]*fileChange // changes that wait for a retry
+	retrying bool                   // rounds repeat failed work, until it fails again
+
+	sessions      []tiers.SessionID // oldest first
+	sessionsDirty bool              // sessions differs from its file
+
+	flushed chan struct{} // closed by the next round; nil if no caller waits
+	stalled bool          // a wait has timed out during the current round
+	closing bool
 }
 
-// newStore returns the on-disk store for registrations, or nil if no directory is configured.
+// fileChange is a queued save or removal of a registration's file.
+type fileChange struct {
+	path    string
+	service string
+	request *request // nil for a removal; immutable
+	until   time.Time
+}
+
+// newStore returns the on-disk store for registrations, or nil if no directory is configured. The
+// caller must call start.
 func newStore(cfg Storage) *store {
 	if cfg.Dir == "" {
 		return nil
@@ -92,111 +130,21 @@ func newStore(cfg Storage) *store {
 		cfg.now = systemTime
 	}
 	return &store{
-		Storage: cfg, obsolete: make(map[string]struct{}), warnings: rate.Sometimes{Interval: warnInterval},
-		lock: flock.New(filepath.Join(cfg.Dir, lockName), flock.SetPermissions(0o600)),
+		Storage: cfg, wake: notify.NewSignal(), done: make(chan struct{}),
+		warnings: rate.Sometimes{Interval: warnInterval},
+		lock:     flock.New(filepath.Join(cfg.Dir, lockName), flock.SetPermissions(0o600)),
+		files:    make(map[string]*request), saves: make(map[string]*fileChange),
+		removals: make(map[string]*fileChange), failed: make(map[string]*fileChange),
 	}
 }
 
-// open locks the storage directory and returns the registrations in it, including expired ones. If
-// it fails, it logs the error and can be called again.
-func (s *store) open() []*record {
-	entries, err := s.acquire()
-	if err != nil {
-		s.warn(err)
-		return nil
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var records []*record
-	for _, e := range entries {
-		path := filepath.Join(s.Dir, e.Name())
-		var err error
-		switch _, obsolete := s.obsolete[path]; {
-		case obsolete:
-		case e.Name() == sessionsName:
-			err = s.loadSessions(path)
-		case strings.HasSuffix(e.Name(), recordSuffix):
-			var r *record
-			if r, err = s.loadRecord(path); err == nil {
-				records = append(records, r)
-			}
-		case strings.Contains(e.Name(), recordSuffix), strings.HasPrefix(e.Name(), sessionsName+"."):
-			s.obsolete[path] = struct{}{} // a temporary file of an interrupted write
-		}
-		if err != nil {
-			s.Logger.Warn("discarding unreadable HTTP registration file", "file", path, "err", err)
-			s.obsolete[path] = struct{}{}
-		}
-	}
-	delete(s.obsolete, filepath.Join(s.Dir, sessionsName)) // the next session overwrites it
-	s.isOpen.Store(true)
-	return records
-}
-
-// acquire locks and lists the storage directory. It rejects a read-only directory, which may still
-// hold registrations that their clients have deleted.
-func (s *store) acquire() ([]fs.DirEntry, error) {
-	mkdir := os.MkdirAll
-	if s.attempted {
-		mkdir = os.Mkdir // a retry must not recreate a data directory that has been deleted
-	}
-	s.attempted = true
-	if err := mkdir(s.Dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, err
-	}
-	switch locked, err := s.lock.TryLock(); {
-	case err != nil:
-		return nil, err
-	case !locked:
-		return nil, errors.New("the HTTP registration directory is in use by another process")
-	}
-	probe, err := os.CreateTemp(s.Dir, ".probe"+recordSuffix+"-*")
-	if err == nil {
-		err = errors.Join(probe.Close(), os.Remove(probe.Name()))
-	}
-	if err != nil && !freespace.IsFull(err) { // a full disk still allows deletions
-		return nil, err
-	}
-	return os.ReadDir(s.Dir)
-}
-
-// loadSessions reads the session IDs of previous processes. The caller must hold mu.
-func (s *store) loadSessions(path string) error {
-	data, err := readFile(path)
-	if err != nil {
-		return err
-	}
-	var previous []tiers.SessionID
-	if err := decodeLine(data, &previous); err != nil {
-		return err
-	}
-	s.sessions = append(previous, s.sessions...)
-	return nil
-}
-
-func (s *store) loadRecord(path string) (*record, error) {
-	data, err := readFile(path)
-	if err != nil {
-		return nil, err
-	}
-	r, err := decodeRecord(data, s.now())
-	if err == nil && s.path(r.key()) != path {
-		err = errors.New("the name of the saved registration file does not match the instance in it")
-	}
-	return r, err
-}
-
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, maxFileSize))
-}
-
-func replaceFile(path string, data []byte) error {
-	return atomicfile.IgnoreDirSync(atomicfile.WriteFile(path, data, 0o600))
+// start starts the writer, and waits for its first attempt to open the directory. Once an attempt
+// succeeds, the writer calls loaded with the stored registrations, including expired ones.
+func (s *store) start(loaded func([]*record)) {
+	s.retrying, s.flushed = true, make(chan struct{})
+	opened := s.flushed
+	go s.run(loaded)
+	s.await(opened)
 }
 
 // path returns the file name for a registration. It hashes the service name and instance ID, which
@@ -206,66 +154,43 @@ func (s *store) path(at instanceKey) string {
 	return filepath.Join(s.Dir, fmt.Sprintf("%x%s", sum[:16], recordSuffix))
 }
 
-func (s *store) leaseLine(q *request, until time.Time) []byte {
-	return encodeLine(&lease{s.now(), time.Until(until), q.Load}, leaseSize)
+// save queues the request and the deadline of a registration.
+func (s *store) save(at instanceKey, q *request, until time.Time) {
+	s.enqueue(&fileChange{s.path(at), at.service, q, until})
 }
 
-// save atomically replaces a registration's file. If that fails, it removes the outdated file.
-func (s *store) save(at instanceKey, q *request, until time.Time) error {
-	if !s.isOpen.Load() {
-		return errStoreClosed
-	}
-	path := s.path(at)
+// remove queues the removal of a registration's file.
+func (s *store) remove(at instanceKey) { s.enqueue(&fileChange{path: s.path(at)}) }
+
+func (s *store) enqueue(c *fileChange) {
 	s.mu.Lock()
-	delete(s.obsolete, path)
-	s.mu.Unlock()
-	data := append(s.leaseLine(q, until), encodeLine(&record{Service: at.service, Request: q}, 0)...)
-	err := replaceFile(path, data)
-	if err != nil {
-		s.warn(err)
-		s.remove(at)
+	defer s.mu.Unlock()
+	delete(s.saves, c.path)
+	delete(s.removals, c.path)
+	delete(s.failed, c.path)
+	switch _, mayExist := s.files[c.path]; {
+	case c.request != nil:
+		s.saves[c.path] = c
+	case mayExist || !s.isOpen:
+		s.removals[c.path] = c
 	}
-	return err
+	s.wake.Set()
 }
 
-// renew overwrites the remaining TTL in a registration's file. It does not sync: losing the write
-// in a power failure only makes the registration expire earlier.
-func (s *store) renew(at instanceKey, q *request, until time.Time) error {
-	f, err := os.OpenFile(s.path(at), os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(s.leaseLine(q, until))
-	return errors.Join(err, f.Close())
+// isQueued reports whether the file at path has a queued change. The caller must hold mu.
+func (s *store) isQueued(path string) bool {
+	return s.saves[path] != nil || s.removals[path] != nil || s.failed[path] != nil
 }
 
-// remove deletes a registration's file. If that fails, the next flush retries it.
-func (s *store) remove(at instanceKey) {
-	path := s.path(at)
-	if s.isOpen.Load() {
-		err := os.Remove(path)
-		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			return
-		}
-		s.warn(err)
-	}
-	if _, err := os.Lstat(path); err == nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.obsolete[path] = struct{}{}
-	}
-}
-
-// sync flushes the storage directory to disk, so that deleted registrations stay deleted after a
-// power failure.
-func (s *store) sync() {
-	if err := atomicfile.SyncDir(s.Dir); err != nil {
-		s.warn(err)
-	}
+// isOutdated reports whether a change to a registration has been queued, but not begun.
+func (s *store) isOutdated(at instanceKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isQueued(s.path(at))
 }
 
 // addSession stores a session's ID before the session creates any znode, so that a later process
-// recognizes those znodes as its own.
+// recognizes those znodes as its own. It waits like flush.
 func (s *store) addSession(id tiers.SessionID) {
 	s.mu.Lock()
 	s.sessions = append(s.sessions[max(len(s.sessions)+1-maxSessions, 0):], id)
@@ -282,27 +207,51 @@ func (s *store) hasSession(id tiers.SessionID) bool {
 	return slices.Contains(s.sessions, id)
 }
 
-// flush removes obsolete files and saves the session IDs if they have changed.
+// flush waits until the queued removals and the session IDs would survive a power failure, unless
+// the disk fails or stalls.
 func (s *store) flush() {
-	if !s.isOpen.Load() {
+	s.mu.Lock()
+	if s.flushed == nil {
+		s.flushed = make(chan struct{})
+	}
+	flushed := s.flushed
+	s.mu.Unlock()
+	s.await(flushed)
+}
+
+// await wakes the writer, and waits up to diskTimeout for it to close done. After a timeout, no
+// caller waits until the round has ended, so that a request with several steps waits only once.
+func (s *store) await(done <-chan struct{}) {
+	s.wake.Set()
+	s.mu.Lock()
+	stalled := s.stalled
+	s.mu.Unlock()
+	if stalled {
 		return
 	}
-	var failed error
+
+	select {
+	case <-done:
+		return
+	case <-time.After(diskTimeout):
+	}
+	s.warn(errDiskStalled)
 	s.mu.Lock()
-	for path := range s.obsolete {
-		if err := os.Remove(path); err == nil || errors.Is(err, fs.ErrNotExist) {
-			delete(s.obsolete, path)
-		} else {
-			failed = err
-		}
+	defer s.mu.Unlock()
+	select {
+	case <-done: // the round may have ended, and nothing would clear the flag
+	default:
+		s.stalled = true
 	}
-	if s.sessionsDirty {
-		err := replaceFile(filepath.Join(s.Dir, sessionsName), encodeLine(s.sessions, 0))
-		s.sessionsDirty, failed = err != nil, errors.Join(failed, err)
-	}
-	s.mu.Unlock()
-	if failed != nil {
-		s.warn(failed)
+}
+
+// retry makes the writer repeat whatever has failed, including the opening of the directory.
+func (s *store) retry() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isOpen || len(s.failed) > 0 || s.sessionsDirty {
+		s.retrying = true
+		s.wake.Set()
 	}
 }
 
@@ -313,11 +262,11 @@ func (s *store) warn(err error) {
 	})
 }
 
-// close releases the directory to the next process.
+// close stores the queued changes, and releases the directory to the next process. A system call
+// cannot be interrupted, so after diskTimeout it leaves the writer to do that later.
 func (s *store) close() {
-	s.flush()
-	s.isOpen.Store(false)
-	if err := s.lock.Close(); err != nil {
-		s.warn(err)
-	}
+	s.mu.Lock()
+	s.closing, s.retrying, s.stalled = true, true, false
+	s.mu.Unlock()
+	s.await(s.done)
 }

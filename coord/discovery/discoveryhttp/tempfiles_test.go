@@ -11,8 +11,8 @@ import (
 
 func TestStoreRemovesAbandonedTemporaryFiles(t *testing.T) {
 	s := newStore(Storage{Dir: t.TempDir()})
-	record := s.path(instanceKey{service: "api", id: "one"})
-	for _, path := range []string{record, filepath.Join(s.Dir, sessionsName)} {
+	file := s.path(instanceKey{service: "api", id: "one"})
+	for _, path := range []string{file, filepath.Join(s.Dir, sessionsName)} {
 		// Abort a replacement to learn the temporary name, and recreate that file.
 		var temp string
 		disk := atomicfile.FS{Fsync: func(f *os.File) error {
@@ -26,7 +26,7 @@ func TestStoreRemovesAbandonedTemporaryFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.open()
+	s.start(func([]*record) {})
 	s.close()
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil || len(entries) != 1 || entries[0].Name() != lockName {

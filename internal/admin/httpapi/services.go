@@ -132,7 +132,9 @@ func (s *Services) Stop() {
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
+	var closing sync.WaitGroup // each handler can wait for the disk
 	for _, h := range s.running() {
-		h.Close()
+		closing.Go(h.Close)
 	}
+	closing.Wait()
 }
