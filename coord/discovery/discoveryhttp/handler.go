@@ -246,7 +246,7 @@ func (x *route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = x.serve(w, r)
 	}
-	if errors.Is(err, tiers.ErrClosed) {
+	if errors.Is(err, tiers.ErrClosed) && !errors.Is(err, tiers.ErrUnknownOutcome) {
 		err = longpoll.ErrStopping
 	}
 	if err != nil {

@@ -422,7 +422,7 @@ func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 	}
 	if !retry.Transient(err) || !g.begin() {
 		g.release(at, x)
-		return err
+		return undecided(err)
 	}
 	go func() { // keeps the lock, so later requests for this instance wait for the removal
 		defer g.work.Done()
@@ -430,7 +430,16 @@ func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 		g.remove(at)
 	}()
 	return fmt.Errorf("instance %s will be removed as soon as the cluster is reachable: %w",
-		at.id, err)
+		at.id, undecided(err))
+}
+
+// undecided reports a temporary failure of a deletion as an unknown outcome. This process has
+// already dropped the registration, so a repetition can find that the instance is missing.
+func undecided(err error) error {
+	if err == nil || statusOf(err) != http.StatusServiceUnavailable || errors.Is(err, tiers.ErrUnknownOutcome) {
+		return err
+	}
+	return &tiers.UnknownOutcomeError{Cause: err}
 }
 
 // deleteElsewhere removes an instance that was registered through another process. The held

@@ -31,7 +31,10 @@ func TestErrorMapsToStatusAndRetryAfter(t *testing.T) {
 		{errors.Join(tiers.ErrNoNode, errOwn), 410, ""},
 		{httpjson.WithStatus(http.StatusTooManyRequests, errOwn), 429, ""},
 		{errors.New("unclassified"), 503, "1"},
-		{&tiers.UnknownOutcomeError{Cause: tiers.ErrNoAuth}, 503, "1"},
+		{&tiers.UnknownOutcomeError{Cause: tiers.ErrNoAuth}, 503, ""},
+		{&tiers.UnknownOutcomeError{Cause: tiers.ErrUnavailable}, 503, ""},
+		{&tiers.UnknownOutcomeError{Cause: &tiers.LimitedError{After: time.Second}}, 503, ""},
+		{httpjson.WithStatus(http.StatusServiceUnavailable, tiers.ErrUnknownOutcome), 503, ""},
 		{&tiers.LimitedError{}, 503, "1"},
 		{&tiers.LimitedError{After: 2100 * time.Millisecond}, 503, "3"},
 	} {

@@ -36,9 +36,12 @@ func sendJSON(w http.ResponseWriter, body []byte, encodeErr error) {
 
 // Error sends err's message with the status that [Status] returns. A 503 response has a
 // Retry-After header: the delay of a [tiers.LimitedError], and at least one second.
+//
+// An unknown outcome has no such header. Clients such as urllib3 take it as permission to repeat a
+// write without notifying their caller, which would then see its own success as a conflict.
 func Error(w http.ResponseWriter, err error, extra ...Mapping) {
 	status := Status(err, extra...)
-	if status == http.StatusServiceUnavailable {
+	if status == http.StatusServiceUnavailable && !errors.Is(err, tiers.ErrUnknownOutcome) {
 		seconds := 1
 		if limited, ok := errors.AsType[*tiers.LimitedError](err); ok {
 			seconds = max(seconds, int(math.Ceil(limited.After.Seconds())))
