@@ -18,8 +18,10 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
+SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
-def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: float = 1) -> Any:
+
+def call(method: str, url: str, timeout: float, handle: str = "", body: bytes = b"") -> Any:
     """Returns the response's JSON, or None if a retry can help. Exits after any other error."""
     headers = {"Strata-Handle": handle} if handle else {}
     if token := os.environ.get("STRATA_ADMIN_TOKEN"):
@@ -38,10 +40,10 @@ def call(method: str, url: str, handle: str = "", body: bytes = b"", timeout: fl
     return None
 
 
-def renew(url: str, handle: str) -> float | None:
+def renew(url: str, timeout: float, handle: str) -> float | None:
     """Returns the time until which the job may run, with half a second to kill it."""
     sent = time.monotonic()
-    grant = call("PUT", url, handle)
+    grant = call("PUT", url, timeout, handle)
     deadline = sent + grant["valid_ms"] / 1000 - 0.5 if grant else sent
     return deadline if deadline > time.monotonic() else None
 
@@ -66,16 +68,28 @@ def start_watchdog(job: subprocess.Popen[bytes], deadline: float) -> Connection:
     return sender
 
 
+def report_loss() -> int:
+    print("lost the lock: no renewal succeeded in time", file=sys.stderr)
+    return 76
+
+
 def run_locked(url: str, command: list[str]) -> int:
     name = socket.gethostname().encode()
-    while not (grant := call("POST", url + "&ttl=10s&wait=30s", body=name, timeout=40)):
+    while not (grant := call("POST", url + "&ttl=10s&wait=30s", timeout=40, body=name)):
         time.sleep(1)
-    handle, job = grant["handle"], None
+    handle, validity, job = grant["handle"], grant["valid_ms"] / 1000, None
+    timeout = validity / 3  # leaves time to retry at another server
     try:
-        while not (deadline := renew(url, handle)):  # the wait may have used up the validity
-            time.sleep(1)
+        for number in SIGNALS:  # releases the lock
+            signal.signal(number, lambda number, _: sys.exit(128 + number))
+        # The wait may have used up the validity. Failed renewals can prolong the lock, so give up in time.
+        give_up = time.monotonic() + validity
+        while not (deadline := renew(url, timeout, handle)):
+            if time.monotonic() >= give_up:
+                return report_loss()
+            time.sleep(0.1)
 
-        for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:  # renewals continue while the job shuts down
+        for number in SIGNALS:  # renewals continue while the job shuts down
             signal.signal(number, lambda *_: kill(job, signal.SIGTERM) if job else None)
         environment = dict(os.environ, STRATA_LOCK_TOKEN=str(grant["token"]))
         job = subprocess.Popen(command, env=environment, start_new_session=True)
@@ -84,11 +98,10 @@ def run_locked(url: str, command: list[str]) -> int:
             with suppress(subprocess.TimeoutExpired):
                 status = job.wait(timeout=pause)
                 if status == -signal.SIGKILL and time.monotonic() >= deadline:
-                    print("lost the lock: no renewal succeeded in time", file=sys.stderr)
-                    return 76
+                    return report_loss()
                 return status if status >= 0 else 128 - status
             pause = 0.1
-            if renewed := renew(url, handle):
+            if renewed := renew(url, timeout, handle):
                 with suppress(BrokenPipeError):  # the watchdog has killed the job
                     watchdog.send(renewed)
                     deadline, pause = renewed, 1
@@ -97,7 +110,7 @@ def run_locked(url: str, command: list[str]) -> int:
             kill(job)  # the job stops first
             job.wait()
         with suppress(SystemExit):  # if this fails, the lock expires
-            call("DELETE", url, handle, timeout=2)
+            call("DELETE", url, timeout, handle)
 
 
 if __name__ == "__main__":
