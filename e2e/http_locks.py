@@ -1,32 +1,39 @@
 #!/usr/bin/env python3
-"""The manual's HTTP lock clients, behind nginx and HAProxy with TLS.   http_locks.py [CASE...]
+"""The manual's HTTP lock clients, and its configurations of nginx and HAProxy.   http_locks.py [CASE...]
 
 It needs nginx, haproxy, curl and jq.
 """
 import contextlib
 import http.client
+import http.server
 import json
 import os
 import pathlib
+import re
 import select
 import signal
 import socket
 import ssl
 import subprocess
 import sys
+import threading
 import time
+import types
 
 import harness
 from harness import Agent, Process, certificates, free_ports, scratch, three, until
 
 EXAMPLES = pathlib.Path(harness.HERE).parent / "examples" / "httplock"
+MANUAL = pathlib.Path(harness.HERE).parent / "docs" / "locks.md"
 BASH = ["bash", str(EXAMPLES / "with-lock.sh")]
 PYTHON = [harness.PYTHON, str(EXAMPLES / "with_lock.py")]
 TOKENS = {"write": "w" * 32, "app": "a" * 32, "change": "c" * 32}
 LOCK = "/locks/job"
 HOLDER = "/v1/locks/holder?path="
+VALUE = "/v1/config/value?path=/config/flag"
+SERVICE = "/v1/services/web"
 VALIDITY = 9  # seconds, with the clients' TTL
-PROXY_TIMEOUT = 60  # seconds; nginx's default
+PROXY_TIMEOUT = 60  # seconds; nginx's default, which the manual must raise
 OPEN_FILES = 512  # the limit of a server whose listener is filled
 MIN_PLACES = 128  # the waiters that any server holds
 
@@ -41,62 +48,62 @@ exit "$(cat "$0/exit")"
 """
 
 
+def from_manual(language, folder, port, servers):
+    """Returns the manual's configuration, with the addresses and files of this test."""
+    pem = pathlib.Path(certificates())
+    (folder / "proxy.pem").write_text((pem / "server.pem").read_text() + (pem / "server.key").read_text())
+    (text,) = re.findall(rf"^```{language}\n(.*?)^```$", MANUAL.read_text(), re.MULTILINE | re.DOTALL)
+    replacements = {
+        "/etc/strata/ca.pem": f"{pem}/ca.pem", "/etc/strata/proxy.pem": f"{folder}/proxy.pem", "strata.example.com": "localhost",
+        {"nginx": "8443", "haproxy": ":8443"}[language]: f"127.0.0.1:{port}",
+        **{f"10.0.0.{n}:8080": server.admin for n, server in enumerate(servers, 1)},
+    }
+    for old, new in replacements.items():
+        assert old in text, f"the manual's configuration lacks {old}"
+        text = text.replace(old, new)
+    return text
+
+
 def nginx(folder, port, servers):
-    pem = certificates()
     (folder / "nginx.conf").write_text(f"""
         daemon off; master_process off; pid {folder}/pid; error_log stderr crit;
         events {{}}
         http {{
             access_log {folder}/access.log;
             {" ".join(f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))}
-            upstream strata {{ {" ".join(f"server {s.admin};" for s in servers)} }}
-            server {{
-                listen 127.0.0.1:{port} ssl;
-                ssl_certificate {pem}/server.pem; ssl_certificate_key {pem}/server.key;
-                location / {{
-                    proxy_pass https://strata;
-                    proxy_ssl_verify on; proxy_ssl_name localhost; proxy_ssl_trusted_certificate {pem}/ca.pem;
-                }}
-            }}
+            {from_manual("nginx", folder, port, servers)}
         }}""")
     return Process(["/usr/sbin/nginx", "-e", "stderr", "-p", str(folder), "-c", "nginx.conf"])
 
 
 def haproxy(folder, port, servers):
-    pem = pathlib.Path(certificates())
-    (folder / "both.pem").write_text((pem / "server.pem").read_text() + (pem / "server.key").read_text())
-    backends = "\n".join(f"server s{i} {s.admin} ssl ca-file {pem}/ca.pem" for i, s in enumerate(servers))
-    (folder / "haproxy.cfg").write_text(f"""
-        global
-            maxconn 200
-        listen strata
-            mode http
-            bind 127.0.0.1:{port} ssl crt {folder}/both.pem alpn h2,http/1.1
-            balance roundrobin
-            option redispatch 1
-            option abortonclose
-            timeout connect 1s
-            timeout client {PROXY_TIMEOUT}s
-            timeout server {PROXY_TIMEOUT}s
-            {backends}\n""")
-    return Process(["/usr/sbin/haproxy", "-db", "-f", str(folder / "haproxy.cfg")])
+    (folder / "haproxy.cfg").write_text("global\n    maxconn 200\n" + from_manual("haproxy", folder, port, servers))
+    return Process(["/usr/sbin/haproxy", "-q", "-db", "-f", str(folder / "haproxy.cfg")])
 
 
-def send(connection, method, target, role="write", **headers):
-    connection.request(method, target, headers={"Authorization": "Bearer " + TOKENS[role], **headers})
+def send(connection, method, target, role="write", body=None, **headers):
+    connection.request(method, target, body, {"Authorization": "Bearer " + TOKENS[role], **headers})
 
 
-def request(address, method, target, role="write", **headers):
-    """Returns the status and the body."""
+def connect(address):
     context = ssl.create_default_context(cafile=os.path.join(certificates(), "ca.pem"))
-    with contextlib.closing(http.client.HTTPSConnection(address, timeout=harness.PATIENCE, context=context)) as connection:
-        send(connection, method, target, role, **headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
+    return contextlib.closing(http.client.HTTPSConnection(address, timeout=harness.PATIENCE, context=context))
+
+
+def result_of(connection):
+    """Returns the status and the body."""
+    response = connection.getresponse()
+    return response.status, response.read().decode()
+
+
+def request(address, method, target, role="write", body=None, **headers):
+    with connect(address) as connection:
+        send(connection, method, target, role, body, **headers)
+        return result_of(connection)
 
 
 class Deployment:
-    """Three members and an agent, which require tokens, behind one proxy."""
+    """Three members behind one proxy, and an agent. They require tokens."""
 
     def __init__(self, start_proxy):
         self.folder = pathlib.Path(scratch("locks"))
@@ -110,9 +117,9 @@ class Deployment:
         harness.members.append(self.agent)
         port = free_ports(1)[0]
         self.address = f"127.0.0.1:{port}"
-        self.proxy = start_proxy(self.folder, port, [*self.members, self.agent])
+        self.proxy = start_proxy(self.folder, port, self.members)
         until("the proxy serves", lambda: request(self.address, "GET", HOLDER + LOCK)[0] == 404)
-        self.clients = []
+        self.clients, self.failed = [], []
 
     def __enter__(self):
         return self
@@ -141,6 +148,17 @@ class Deployment:
 
     def is_free(self):
         return request(self.agent.admin, "GET", HOLDER + LOCK)[0] == 404
+
+    def follower(self):
+        leader = self.leader()
+        return next(m for m in self.members if m is not leader)
+
+    def running(self):
+        return [m for m in self.members if m not in self.failed]
+
+    def fail(self, member, number):
+        member.process.p.send_signal(number)
+        self.failed.append(member)
 
     def leader(self):
         name = until("a leader", lambda: json.loads(request(self.members[0].admin, "GET", "/v1/status")[1])["leader"])
@@ -344,15 +362,227 @@ def contenders_take_turns(d):
     assert len(set(d.work())) >= rounds
 
 
+@contextlib.contextmanager
+def waiting_requests(d):
+    """Starts long polls and a stream through the proxy. Yields a function that makes a change and checks that they report it."""
+    assert request(d.address, "PUT", VALUE, body="old")[0] == 200
+    assert request(d.address, "PUT", SERVICE + "/10.1.0.1:80", body='{"ttl": "1h"}')[0] == 201
+    until("all members list the instance", lambda: all("10.1.0.1" in request(m.admin, "GET", SERVICE)[1] for m in d.running()))
+    with connect(d.address) as value, connect(d.address) as service, connect(d.address) as stream:
+        for connection, target in (value, VALUE + "&"), (service, SERVICE + "?"):
+            index = json.loads(request(d.address, "GET", target)[1])["index"]
+            send(connection, "GET", f"{target}index={index}&wait=10m")
+        send(stream, "GET", SERVICE, Accept="text/event-stream")
+        events = stream.getresponse()
+
+        def await_event(text):
+            assert any(text in line for line in events), f"the stream has ended without {text}"
+
+        def change():
+            assert request(d.address, "PUT", VALUE, body="new")[0] == 200
+            assert request(d.address, "PUT", SERVICE + "/10.1.0.2:80")[0] == 201
+            for connection, want in (value, '"new"'), (service, "10.1.0.2"):
+                status, body = result_of(connection)
+                assert status == 200 and want in body, f"long poll = {status} {body}, want {want}"
+            await_event(b"10.1.0.2")
+
+        await_event(b"10.1.0.1")  # a proxy that buffers the stream withholds this
+        yield change
+
+
 def wait_outlasts_the_proxy_timeout(d):
     holder = d.start_holder(BASH)
-    waiting = [d.start(BASH), d.start(PYTHON)]
-    holder.keeps_running(PROXY_TIMEOUT + 5)
-    for client in holder, *waiting:
-        client.finish(0)
+    with waiting_requests(d) as change, connect(d.address) as contender:
+        send(contender, "POST", f"{HOLDER}{LOCK}&wait=10m")
+        until("the request is queued", lambda: d.contenders() == 2)
+        waiting = [d.start(BASH), d.start(PYTHON)]
+        holder.keeps_running(PROXY_TIMEOUT + 5)
+        change()
+        for client in holder, *waiting:
+            client.finish(0)
+        status, body = result_of(contender)
+        assert status == 200, f"POST = {status} {body}"
+        assert request(d.address, "DELETE", HOLDER + LOCK, **{"Strata-Handle": json.loads(body)["handle"]})[0] == 204
     for client in holder, *waiting:
         client.expect_exit(0)
         assert client.errors() == ""
+
+
+def expect_statuses(d, *requests):
+    """Repeats each request often enough to reach every server."""
+    for method, target, body, *want in requests:
+        for _ in range(2 * len(d.members)):
+            status, text = request(d.address, method, target, body=body)
+            assert status in want, f"{method} {target} = {status} {text}, want {want}"
+
+
+def proxy_hides_a_failed_member(d, holder):
+    large = "x" * (2 << 20)  # more than nginx accepts by default
+    expect_statuses(d, ("PUT", VALUE, large, 200), ("GET", VALUE, None, 200), ("GET", HOLDER + LOCK, None, 200))
+    with waiting_requests(d) as change:
+        waiter = d.start_waiter(BASH)
+        holder.keeps_running(VALIDITY + 3)
+        change()
+    holder.finish(0)
+    holder.expect_exit(0)
+    waiter.await_job()
+
+
+def proxy_hides_a_killed_member(d):
+    holder = d.start_holder(PYTHON)
+    d.fail(d.follower(), signal.SIGKILL)
+    proxy_hides_a_failed_member(d, holder)
+
+
+def proxy_hides_a_paused_member(d):
+    holder = d.start_holder(PYTHON)
+    with contextlib.ExitStack() as stack:
+        streams = []
+        for _ in d.members:  # the proxy sends one to each
+            connection = stack.enter_context(connect(d.address))
+            send(connection, "GET", SERVICE, Accept="text/event-stream")
+            streams.append(stack.enter_context(connection.getresponse()))
+        d.fail(d.follower(), signal.SIGSTOP)
+
+        if "haproxy" in d.proxy.p.args[0]:  # it ends the requests at a failed server, even those that are connecting
+            ended = threading.Event()
+
+            def read(stream):
+                with contextlib.suppress(http.client.HTTPException, OSError):
+                    stream.read()
+                ended.set()
+
+            for stream in streams:
+                threading.Thread(target=read, args=[stream], daemon=True).start()
+            assert ended.wait(VALIDITY + 3), "the stream from the paused member has not ended"
+            stack.pop_all()  # the other streams end with the proxy
+    proxy_hides_a_failed_member(d, holder)
+
+
+def proxy_serves_values_and_services_without_a_quorum(d):
+    assert request(d.address, "PUT", VALUE, body="1")[0] == 200
+    holder = d.start_holder(BASH)
+    survivor, *others = d.members
+    until("the survivor has the value", lambda: request(survivor.admin, "GET", VALUE)[0] == 200)
+    for member in others:
+        d.fail(member, signal.SIGSTOP)
+    holder.expect_exit(76)
+    until("the survivor reports the outage", lambda: request(survivor.admin, "GET", "/readyz?for=quorum")[0] == 503)
+
+    assert request(d.address, "POST", HOLDER + LOCK + "&wait=0s")[0] in (502, 503, 504)
+    assert request(d.address, "PUT", VALUE, body="2")[0] == 503
+    expect_statuses(d, ("GET", VALUE, None, 200), ("PUT", SERVICE + "/10.1.0.1:80", None, 201, 204), ("GET", SERVICE, None, 200))
+
+    for member in others:
+        member.process.p.send_signal(signal.SIGCONT)
+    d.start_holder(PYTHON)
+
+
+def renewals_avoid_a_member_without_a_quorum(start_proxy):
+    def respond(server, method, target):
+        cut_off = server is servers[0] and (target.startswith(HOLDER) or target.endswith("for=quorum"))
+        return 503 if cut_off else 200
+
+    servers = [FakeServer(respond) for _ in range(3)]
+    address = start_fake_proxy(start_proxy, servers)
+    until("every renewal succeeds", lambda: all(request(address, "PUT", HOLDER + LOCK)[0] == 200 for _ in range(6)))
+    for _ in range(6):
+        assert request(address, "GET", VALUE)[0] == 200
+    assert ("GET", VALUE) in servers[0].requests, "the member without a quorum no longer serves values"
+
+
+def proxy_does_not_repeat_a_write_that_was_sent(start_proxy):
+    servers = [FakeServer(lambda _, method, __: None if method in ("PUT", "DELETE") else 200) for _ in range(3)]
+    address = start_fake_proxy(start_proxy, servers)
+    for method in "PUT", "DELETE":
+        assert request(address, method, VALUE, body="1")[0] == 502
+        count = sum(server.requests.count((method, VALUE)) for server in servers)
+        assert count == 1, f"the servers have received the {method} {count} times"
+
+
+class FakeServer(http.server.ThreadingHTTPServer):
+    """Grants every lock over TLS. respond returns the status of a request, or None to close the connection as a crash does."""
+
+    def __init__(self, respond):
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def serve(self):
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                self.server.requests.append((self.command, self.path))
+                if status := respond(self.server, self.command, self.path):
+                    body = json.dumps({"handle": "h", "token": 1, "valid_ms": VALIDITY * 1000}).encode()
+                    self.send_response(status)
+                    self.send_header("Content-Length", str(len(body)))
+                    self.end_headers()
+                    self.wfile.write(body)
+
+            do_GET = do_PUT = do_POST = do_DELETE = serve
+
+            def log_message(self, *_):
+                pass
+
+        super().__init__(("127.0.0.1", 0), Handler)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(f"{certificates()}/server.pem", f"{certificates()}/server.key")
+        self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.admin, self.requests = f"127.0.0.1:{self.server_port}", []
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, *_):
+        pass  # health checks and clients that time out reset their connections
+
+
+def start_fake_proxy(start_proxy, servers):
+    port = free_ports(1)[0]
+    start_proxy(pathlib.Path(scratch("proxy")), port, servers)
+    until("the proxy serves", lambda: request(f"127.0.0.1:{port}", "GET", "/readyz")[0] == 200)
+    return f"127.0.0.1:{port}"
+
+
+def start_distant_client(program, renewal_time):
+    """Returns a client, and its server, whose nth renewal takes renewal_time(n) seconds."""
+    def respond(server, method, _):
+        if method == "PUT":
+            time.sleep(renewal_time(sum(m == "PUT" for m, _ in server.requests)))
+        return 200
+
+    server = FakeServer(respond)
+    deployment = types.SimpleNamespace(folder=pathlib.Path(scratch("locks")), clients=[])
+    return Client(deployment, program, f"https://{server.admin}{HOLDER}{LOCK}", ""), server
+
+
+def job_runs_with_slow_renewals(program):
+    client, _ = start_distant_client(program, lambda _: VALIDITY / 4)
+    client.await_job().keeps_running(VALIDITY + 3)
+    client.finish(0)
+    client.expect_exit(0)
+    assert client.errors() == ""
+
+
+def unusable_lock_is_released(program):
+    client, server = start_distant_client(program, lambda _: VALIDITY / 2)
+    client.expect_exit(76)
+    assert not client.has_started()
+    assert server.requests[-1][0] == "DELETE", server.requests
+
+    client, server = start_distant_client(program, lambda _: VALIDITY / 2)
+    until("the client renews", lambda: len(server.requests) > 1)
+    client.p.terminate()
+    client.p.wait(harness.PATIENCE)
+    assert server.requests[-1][0] == "DELETE", f"requests of a terminated client: {server.requests}"
+
+
+def slow_response_does_not_prolong_the_work(program):
+    arrivals = []
+
+    def renewal_time(n):
+        arrivals.append(time.time())
+        return VALIDITY / 4 if n == 1 else VALIDITY
+
+    client, server = start_distant_client(program, renewal_time)
+    client.await_job().expect_exit(76)
+    worked = client.last_activity() - arrivals[0]
+    assert worked < VALIDITY, f"the job has worked until {worked:.1f} s after its last renewal"
+    assert server.requests[-1][0] == "DELETE", server.requests
 
 
 def renewals_pass_a_full_listener(d):
@@ -404,6 +634,15 @@ def case(test, proxy, *program):
     return run
 
 
+def fake_case(test, argument):
+    """A case with fake servers, for a client or a proxy."""
+    def run():
+        test(argument)
+
+    run.__name__ = f"{test.__name__}_{'bash' if argument is BASH else 'python' if argument is PYTHON else argument.__name__}"
+    return run
+
+
 CLIENT_TESTS = [
     job_runs_under_the_lock, signals_stop_the_job_before_the_release, ctrl_c_leaves_the_queue,
     job_survives_a_killed_leader, deleted_lock_stops_the_job, frozen_proxy_stops_the_job,
@@ -415,6 +654,12 @@ CASES = [
     *(case(test, nginx, PYTHON) for test in CLIENT_TESTS),
     case(contenders_take_turns, nginx), case(contenders_take_turns, haproxy),
     case(wait_outlasts_the_proxy_timeout, nginx), case(renewals_pass_a_full_listener, nginx),
+    *(case(test, proxy) for proxy in (nginx, haproxy) for test in (
+        proxy_hides_a_killed_member, proxy_hides_a_paused_member, proxy_serves_values_and_services_without_a_quorum)),
+    *(fake_case(test, proxy) for proxy in (nginx, haproxy) for test in (
+        renewals_avoid_a_member_without_a_quorum, proxy_does_not_repeat_a_write_that_was_sent)),
+    *(fake_case(test, program) for program in (BASH, PYTHON) for test in (
+        job_runs_with_slow_renewals, unusable_lock_is_released, slow_response_does_not_prolong_the_work)),
 ]
 
 if __name__ == "__main__":
