@@ -70,9 +70,9 @@ var errDiskStalled = fmt.Errorf("the disk has not responded within %v", diskTime
 // store keeps one file per registration, and the IDs of the sessions that may own their znodes. Its
 // methods may be called concurrently.
 //
-// Any access to a stalled disk blocks, so only the store's writer goroutine uses the disk, and never
-// while it holds mu. The other methods queue changes. A file has at most one queued change, which a
-// later one replaces, so the queue does not grow with the renewals during a stall.
+// Any access to a stalled disk blocks, so only the store's writer goroutine uses the disk, and
+// never while it holds mu. The other methods queue changes. A file has at most one queued change,
+// which a later one replaces, so the queue does not grow with the renewals during a stall.
 //
 // The writer works in rounds, and only while it holds the directory's lock. A round performs all
 // removals, stores the session IDs, releases the callers of flush, and then saves a few files. A

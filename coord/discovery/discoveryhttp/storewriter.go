@@ -139,7 +139,8 @@ func (s *store) finish(c *fileChange, err error) {
 
 var errStoreClosed = errors.New("the directory that stores HTTP service registrations is not open")
 
-// removeFile removes a file if it exists. Without the directory's lock, it only checks for the file.
+// removeFile removes a file if it exists. Without the directory's lock, it only checks for the
+// file.
 func (s *store) removeFile(path string) error {
 	if !s.isOpen {
 		if _, err := os.Lstat(path); err == nil {
