@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
@@ -150,6 +151,7 @@ func TestStopLeavesQueueToStalledWriter(t *testing.T) {
 		d, dir := new(disk), t.TempDir()
 		f, stop := c.frontend(t, d.config(dir))
 		f.wantResponse(201, "", "PUT", api+"/deleted:1", tenMinutes)
+		f.wantResponse(201, "", "PUT", api+"/deleted-later:1", tenMinutes)
 		advance(time.Second)
 		d.stall()
 		f.wantResponse(201, "", "PUT", api+"/new:1", tenMinutes)
@@ -158,11 +160,15 @@ func TestStopLeavesQueueToStalledWriter(t *testing.T) {
 
 		f, stop = c.frontend(t, storedIn(dir)) // the directory is still locked
 		defer stop()
+		f.wantResponse(204, "", "DELETE", api+"/deleted-later:1", "")
 		advance(time.Minute)
 		f.wantRegistered("")
 		d.resume()
 		advance(3 * time.Second)
 		f.wantRegistered("new:1")
+		if files := recordFiles(t, dir); len(files) != 1 {
+			t.Errorf("record files: %v, want one", files)
+		}
 	})
 }
 
@@ -180,6 +186,9 @@ func TestDeleteOvertakesBacklogAndStopSavesIt(t *testing.T) {
 		d.delay.Store(int64(delay))
 		d.resume()
 		wantWait(t, "a DELETE", 0, func() { f.wantResponse(204, "", "DELETE", api+"/deleted:1", "") })
+		if files := recordFiles(t, dir); len(files) > backlog/2 {
+			t.Errorf("the DELETE has waited for %d of %d saves", len(files), backlog)
+		}
 		stop()
 		if files := recordFiles(t, dir); len(files) != backlog {
 			t.Errorf("%d record files after the stop, want %d", len(files), backlog)
@@ -204,6 +213,25 @@ func TestFailedSavesAreRetriedOncePerSecond(t *testing.T) {
 		}
 
 		d.broken.Store(false)
+		advance(2 * time.Second)
+		image := crashImage(t, dir)
+		stop()
+		f, stop = c.frontend(t, storedIn(image)) // needs the saved session to take the znode over
+		defer stop()
+		advance(time.Minute)
+		f.wantRegistered("a:1")
+	})
+}
+
+func TestFailedSaveOfSessionIsRetried(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		d, dir := new(disk), t.TempDir()
+		f, stop := c.frontend(t, d.config(dir))
+		d.broken.Store(true)
+		f.wantResponse(201, "", "PUT", api+"/a:1", tenMinutes)
+		synctest.Wait()
+		d.broken.Store(false)
+		f.wantResponse(204, "", "PUT", api+"/a:1", tenMinutes) // saves the registration
 		advance(2 * time.Second)
 		image := crashImage(t, dir)
 		stop()
