@@ -49,6 +49,7 @@ func (a *adminAPI) init(s *Server) {
 	a.locks.Clients, a.shards.Locks = &s.clients, &a.locks
 	a.locks.Sessions, a.requests.Sessions = &a.sessions, &a.sessions
 	a.shards.Stale, a.limits.Routes = s.isStale, s.routePrefixes
+	a.configuration.Routes = s.routePrefixes
 	a.sessions.Init(a.queries)
 	// Let HTTP requests that are delayed by a rate limit occupy at most an eighth of the admin
 	// connections.

@@ -72,10 +72,7 @@ func TestHTTPPrefixIsFollowedThroughOutage(t *testing.T) {
 		expectStatus(http.StatusNotFound, missingValue)
 		expectStatus(http.StatusForbidden, protectedValue)
 		expectStatus(http.StatusConflict, "/services")
-		expectStatus(http.StatusServiceUnavailable, "/bounded")
-		if !s.hasHistory { // no member responds
-			expectStatus(http.StatusServiceUnavailable, "/strong")
-		}
+		expectStatus(http.StatusServiceUnavailable, "/bounded", "/strong")
 		awaitWrite("the middle of the outage")
 		<-time.After(20 * time.Second) // the first polls recheck their values
 

@@ -90,7 +90,8 @@ func PutIf(
 }
 
 // currentVersion returns the current version of path. If the znode exists, the Zxid is its Mzxid,
-// which differs from the zxid in the history after a restore.
+// which differs from the zxid in the history after a restore. It needs a quorum, because a stale
+// version would be reported as a conflict.
 func currentVersion(
 	ctx context.Context, node Node, path string, as []tiers.Identity,
 ) (tiers.Revision, tiers.Stat, error) {
@@ -102,7 +103,7 @@ func currentVersion(
 	if _, err := c.Refusal(&set); err != nil {
 		return tiers.Revision{}, tiers.Stat{}, err
 	}
-	v, err := versions.ReadLatest(ctx, node, versions.Newest(path, as...))
+	v, err := versions.ReadFresh(ctx, node, versions.Newest(path, as...))
 	// The history omits an ephemeral znode, and so can end with the deletion of its predecessor.
 	if err == nil && len(v.History) > 0 && v.Stat.EphemeralOwner == 0 {
 		current := v.History[0]
@@ -110,7 +111,7 @@ func currentVersion(
 		return current, v.Stat, nil
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract) {
-		v, err = versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
+		v, err = versions.ReadFresh(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
 	}
 	if errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Revision{Number: Never}, tiers.Stat{}, nil

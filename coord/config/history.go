@@ -21,7 +21,8 @@ import (
 // omitted. With only the create permission on that ancestor, the deletion is listed without data.
 //
 // Log fails with tiers.ErrNoHistory if the route keeps no history, strata.ErrContract on an
-// eventual route, and strata.ErrNoNode if the path is unknown.
+// eventual route, and strata.ErrNoNode if the path is unknown. Without a quorum, it reads a member's
+// replica on a readonly route, and fails on a strong one.
 func Log(
 	ctx context.Context, node Node, path string, as ...tiers.Identity,
 ) ([]tiers.Revision, error) {
@@ -137,7 +138,7 @@ func rollback(
 	t := newWriter(node, message, as)
 	var attempts retry.Attempts
 	for {
-		now, err := versions.ReadLatest(ctx, node, versions.Newest(path, as...))
+		now, err := versions.ReadFresh(ctx, node, versions.Newest(path, as...))
 		if err != nil {
 			return 0, attempts.Explain(ctx, err)
 		}

@@ -17,11 +17,15 @@ import (
 
 // Config serves /v1/config. The zero value is ready to use.
 type Config struct {
+	// Routes is confighttp.Config.Routes. Set it before Start.
+	Routes func() []string
+
 	backend atomic.Pointer[configBackend] // nil before Start
 }
 
 type configBackend struct {
 	node    config.Node
+	routes  func() []string
 	running context.Context
 
 	mu       sync.Mutex
@@ -45,7 +49,9 @@ func (b *configBackend) handlerFor(r *http.Request) *confighttp.Handler {
 		if b.handlers == nil || len(b.handlers) >= maxConfigHandlers {
 			b.handlers = make(map[string]*confighttp.Handler)
 		}
-		h = confighttp.New(confighttp.Config{Node: asCaller(r, b.node), Caller: authorTags})
+		h = confighttp.New(confighttp.Config{
+			Node: asCaller(r, b.node), Caller: authorTags, Routes: b.routes,
+		})
 		b.handlers[string(key)] = h
 	}
 	return h
@@ -54,7 +60,7 @@ func (b *configBackend) handlerFor(r *http.Request) *confighttp.Handler {
 // Start begins to serve node. Changes are attributed to the admin user. Long polls fail once
 // running is done.
 func (c *Config) Start(running context.Context, node config.Node) {
-	c.backend.Store(&configBackend{node: node, running: running})
+	c.backend.Store(&configBackend{node: node, routes: c.Routes, running: running})
 }
 
 // Endpoint returns a handler that calls serve with the confighttp.Handler for the caller's ACL

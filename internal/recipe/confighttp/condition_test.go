@@ -26,8 +26,17 @@ type fixture struct {
 	handler *confighttp.Handler
 }
 
-func newFixture(t *testing.T) *fixture {
-	tree := memtier.New(memtier.Options{Histories: 10})
+func newFixture(t *testing.T) *fixture { return newFixtureWith(t, memtier.Options{Histories: 10}) }
+
+// readonlyContract returns the contract of a route like /config.
+func readonlyContract() tiers.Contract {
+	c := memtier.Full
+	c.Tier, c.Linearizable = "readonly", false
+	return c
+}
+
+func newFixtureWith(t *testing.T, options memtier.Options) *fixture {
+	tree := memtier.New(options)
 	t.Cleanup(tree.Close)
 	return &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{tree}})}
 }

@@ -50,6 +50,8 @@ type Config struct {
 	// and logged with them, in addition to the identities of Node. The values in a rollout's diff
 	// are read with them too. If Caller is nil, only those of Node apply.
 	Caller func(*http.Request) []tiers.Identity
+	// Routes returns the prefixes of the routes of Node. If it is nil, no route is nested in another.
+	Routes func() []string
 }
 
 // Handler serves the paths under /v1/config. Its methods may be called concurrently.
@@ -70,6 +72,9 @@ func New(cfg Config) *Handler {
 	h := &Handler{cfg: cfg, turns: make(chan struct{}, maxTurns)}
 	if cfg.Caller == nil {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
+	}
+	if cfg.Routes == nil {
+		h.cfg.Routes = func() []string { return nil }
 	}
 	return h
 }

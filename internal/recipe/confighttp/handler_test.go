@@ -49,9 +49,7 @@ func beginRollout(t *testing.T, n node) {
 }
 
 func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
-	contract := memtier.Full
-	contract.Tier, contract.Linearizable = "readonly", false // as /config is
-	tree := memtier.New(memtier.Options{Contract: contract, Histories: 10})
+	tree := memtier.New(memtier.Options{Contract: readonlyContract(), Histories: 10})
 	defer tree.Close()
 	h := confighttp.New(confighttp.Config{Node: node{tree}})
 	get := func(method, url, body string) *httptest.ResponseRecorder {

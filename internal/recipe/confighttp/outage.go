@@ -81,7 +81,7 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 	if err := versions.CheckReadable(tier, path); err != nil {
 		return storedVersion{}, err
 	}
-	view, readErr := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Local: true})
+	view, readErr := versions.ReadLocal(ctx, h.cfg.Node, tiers.Query{Path: path, Want: tiers.WantData})
 	missing := errors.Is(readErr, tiers.ErrNoNode)
 	if readErr != nil && !missing {
 		return storedVersion{}, readErr

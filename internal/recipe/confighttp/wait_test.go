@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func TestLongPollEndsOnChangeOrTimeout(t *testing.T) {
@@ -75,7 +76,7 @@ func TestLongPollsAreValidated(t *testing.T) {
 // A client that alternates between the sides of a partition must not poll in a busy loop.
 func TestLongPollWithoutQuorumDelaysUnknownIndex(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := newFixtureWith(t, memtier.Options{Contract: readonlyContract(), Histories: 10})
 		f.change("put")
 		f.tree.SetReadOnly(true)
 		for index, want := range []time.Duration{0, longpoll.CatchUpTime} {

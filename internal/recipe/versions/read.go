@@ -36,29 +36,42 @@ func Read(
 	return v, err
 }
 
-// ReadLatest reads the latest committed state. Without a quorum, it falls back to the local
-// replica.
-func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
+// ReadFresh reads the latest committed state, which needs a quorum.
+func ReadFresh(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
 	if err := checkPath(q.Path); err != nil {
 		return tiers.View{}, err
 	}
 	q.Fresh = true
-	v, err := node.Tier().Read(ctx, q)
+	return read(ctx, node, q)
+}
+
+// ReadLatest is like [ReadFresh], but falls back to [ReadLocal] without a quorum.
+func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
+	v, err := ReadFresh(ctx, node, q)
 	if errors.Is(err, tiers.ErrUnavailable) {
-		q.Fresh, q.Local = false, true
-		if old, again := node.Tier().Read(ctx, q); again == nil {
-			v, err = old, nil
+		if old, again := ReadLocal(ctx, node, q); again == nil {
+			return old, nil
 		}
-	}
-	if errors.Is(err, tiers.ErrNoHistory) {
-		err = noHistoryError(node, q.Path)
 	}
 	return v, err
 }
 
-// ReadLocal is like [ReadLatest], but does not try to reach a quorum first. The path must be valid.
+// ReadLocal reads the state that the node has, without trying to reach a quorum. On a strong route,
+// whose reads are never stale, it fails with tiers.ErrUnavailable. The path must be valid.
 func ReadLocal(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
-	q.Local = true
+	if !node.Tier().Contract(q.Path).Linearizable {
+		q.Local = true
+		v, err := read(ctx, node, q)
+		// A starting agent may have learned the route only during the read.
+		if !node.Tier().Contract(q.Path).Linearizable {
+			return v, err
+		}
+	}
+	return tiers.View{}, fmt.Errorf("read %s: %w: its route is strong, and no quorum is reachable",
+		q.Path, tiers.ErrUnavailable)
+}
+
+func read(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
 	v, err := node.Tier().Read(ctx, q)
 	if errors.Is(err, tiers.ErrNoHistory) {
 		err = noHistoryError(node, q.Path)
