@@ -276,18 +276,20 @@ func TestHTTPValuesOutliveQuorum(t *testing.T) {
 		c.expectETag(eventualValue, 0)
 
 		c.expectStatus(http.StatusNotFound, missingValue)
-		c.expectStatus(http.StatusConflict, eventualValue)
+		c.expectStatus(http.StatusNotFound, deletedValue)
+		for path, version := range map[string]int64{plainValue: plainVersion, eventualValue: 0} {
+			if r := c.read(path); !r.has("before") || r.Version.Version != version || r.took > 2*promptRead {
+				t.Errorf("GET %s = %v, want version %d without a wait", path, r, version)
+			}
+		}
 		c.expectStatus(http.StatusServiceUnavailable, boundedValue)
 		c.expectStatus(http.StatusBadRequest, "relative")
 		if r := c.read(protectedValue); r.status == http.StatusOK {
 			t.Errorf("GET %s = %v, want a refusal", protectedValue, r)
 		}
 		if s.hasHistory {
-			c.expectStatus(http.StatusOK, deletedValue)
-			c.expectStatus(http.StatusConflict, plainValue)
 			c.expectStatus(http.StatusOK, recreatedValue, "&version=0")
 		} else {
-			c.expectStatus(http.StatusNotFound, deletedValue)
 			c.expectStatus(http.StatusServiceUnavailable, recreatedValue, "&version=2")
 		}
 	})
@@ -296,7 +298,7 @@ func TestHTTPValuesOutliveQuorum(t *testing.T) {
 func TestHTTPValuePollsSpanOutage(t *testing.T) {
 	t.Parallel()
 	forEachValueOutage(t, func(t *testing.T, c *valueOutage, s valueScenario) {
-		index, deletion := c.read(recreatedValue).Index, c.read(deletedValue).Index
+		index, deletion := c.read(recreatedValue).Index, c.read(deletedValue, "&version=1").Index
 		var polls sync.WaitGroup
 		defer polls.Wait()
 		awaitWrites := func(when string) {

@@ -26,7 +26,9 @@ const (
 func (c *describedCluster) expectPolls(nodes []int, change func(), want string, limit time.Duration) {
 	c.t.Helper()
 	var current confighttp.Value
-	c.get(0, polledURL, &current)
+	if w := c.request(0, "GET", polledURL, ""); w.Code != http.StatusNotFound {
+		c.get(0, polledURL, &current)
+	}
 	var polls sync.WaitGroup
 	for _, node := range nodes {
 		polls.Go(func() {
@@ -60,7 +62,7 @@ func TestValuePollFollowsChangesAtMembersAndAgents(t *testing.T) {
 
 		put()
 		c.expectPolls(nodes, put, `"version":1`, time.Second)
-		c.expectPolls(nodes, func() { do(tiers.Op{Kind: tiers.OpDelete}) }, `"deleted":true`, time.Second)
+		c.expectPolls(nodes, func() { do(tiers.Op{Kind: tiers.OpDelete}) }, "does not exist", time.Second)
 		c.expectPolls(nodes, put, `"version":3`, time.Second)
 		for _, node := range nodes {
 			began := time.Now()

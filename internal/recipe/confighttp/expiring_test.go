@@ -47,8 +47,9 @@ func TestExpiringValueLivesWhileRenewedAndWakesLongPoll(t *testing.T) {
 		}
 
 		start := time.Now()
-		if v := get(fmt.Sprintf("wait=1m&index=%d", get("").Index)); !v.Deleted {
-			t.Errorf("long poll = %+v, want the deletion", v)
+		poll := fmt.Sprint("value?wait=1m&index=", get("").Index)
+		if w := servers[1].send(http.MethodGet, poll, ""); w.Code != http.StatusNotFound {
+			t.Errorf("long poll = %d %s, want 404", w.Code, w.Body)
 		}
 		if waited := time.Since(start); waited < 2*time.Second || waited > 5*time.Second {
 			t.Errorf("the long poll waited %v, want the rest of the TTL", waited)

@@ -124,7 +124,7 @@ func LogOf(path string, list []tiers.Revision) Log {
 }
 
 // Value is one version of a value with its data. The data is in Value if it is valid UTF-8, and
-// otherwise in ValueBase64. Neither is set if the version is a deletion.
+// otherwise in ValueBase64. Neither is set for a deletion, which only its number can select.
 type Value struct {
 	Path string `json:"path"`
 	Version
@@ -237,8 +237,8 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 // Stat that the write returned. If the history does not contain the write, it returns stat.Version.
 // If the history is unreachable, it returns [UnknownVersion].
 func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.Stat) int64 {
-	if stat.EphemeralOwner != 0 || versions.CheckReadable(node.Tier(), path) != nil {
-		return int64(stat.Version) // no history can contain the znode
+	if !mayHaveHistory(node.Tier(), path, stat) {
+		return int64(stat.Version)
 	}
 	var history tiers.View
 	q := versions.Since(path, stat.Mzxid)

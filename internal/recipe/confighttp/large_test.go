@@ -3,6 +3,7 @@ package confighttp_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -21,10 +22,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func getRoute(x *largetest.Tree, route string) *httptest.ResponseRecorder {
+func getRoute(x *largetest.Tree, route string, parameters ...string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	if !strings.HasPrefix(route, "releases/") {
-		route += "?path=" + largetest.Path
+		route += "?path=" + largetest.Path + strings.Join(parameters, "")
 	}
 	r := httptest.NewRequest(http.MethodGet, "/v1/config/"+route, nil)
 	confighttp.New(confighttp.Config{Node: x}).ServeHTTP(w, r)
@@ -51,6 +52,9 @@ func TestStreamedValueEqualsJSONOfValueOf(t *testing.T) {
 					}
 					want, _ := json.Marshal(confighttp.ValueOf(largetest.Path, &revision, data))
 					w := getRoute(x, "value")
+					if revision.Deleted {
+						w = getRoute(x, "value", fmt.Sprint("&version=", number))
+					}
 					if w.Body.String() != string(want)+"\n" {
 						t.Errorf("GET = %.200s, want %.200s", w.Body, want)
 					}
@@ -128,8 +132,12 @@ func TestLargeReadFailsOnlyWithoutProgressOrChunks(t *testing.T) {
 				return retry.Sleep(ctx, c.delay)
 			}
 			for _, route := range []string{"value", "diff"} {
-				if w := getRoute(x, route); w.Code != c.want {
-					t.Errorf("GET %s with %s chunks = %d %.200s, want %d", route, name, w.Code, w.Body, c.want)
+				want := c.want
+				if route == "value" && want == http.StatusNotFound { // the znode still exists
+					want = http.StatusServiceUnavailable
+				}
+				if w := getRoute(x, route); w.Code != want {
+					t.Errorf("GET %s with %s chunks = %d %.200s, want %d", route, name, w.Code, w.Body, want)
 				}
 			}
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The current version of a value is normally read from its history, through a quorum. That read
-// would wait for seconds in an outage, and would then fail at an agent whose cache has the value.
+// The current version of a value is normally confirmed by a quorum. That read would wait for
+// seconds in an outage, and would then fail at an agent whose cache has the value.
 // Except on strong routes, it is therefore abandoned as soon as the node reports the outage, and
 // replaced by two steps:
 //
@@ -76,40 +76,20 @@ func withQuorum(
 }
 
 // openWithoutQuorum returns the latest version of path that the node can read during an outage.
-func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVersion, error) {
-	tier := h.cfg.Node.Tier()
-	if err := versions.CheckReadable(tier, path); err != nil {
-		return storedVersion{}, err
+func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (currentVersion, error) {
+	view, err := versions.ReadLocal(ctx, h.cfg.Node, tiers.Query{Path: path, Want: tiers.WantData})
+	v := h.versionOfZnode(path, &view)
+	if err != nil || !mayHaveHistory(v.tier, path, &view.Stat) {
+		return v, err
 	}
-	view, readErr := versions.ReadLocal(ctx, h.cfg.Node, tiers.Query{Path: path, Want: tiers.WantData})
-	missing := errors.Is(readErr, tiers.ErrNoNode)
-	if readErr != nil && !missing {
-		return storedVersion{}, readErr
-	}
-	v := storedVersion{tier: tier, path: path, staleness: view.Staleness}
 
 	history, err := localHistory(ctx, h.cfg.Node, versions.Since(path, view.Stat.Mzxid))
-	if err != nil && !isUnreachable(err) {
-		return storedVersion{}, err
+	if r, listed := revisionOf(history.History, &view.Stat); listed {
+		r.Size = v.revision.Size
+		v.revision = r
+	} else if !lacksHistory(err) {
+		v.revision.Number = UnknownVersion
 	}
-
-	// A history omits ephemeral znodes, so it can end with the deletion of a predecessor.
-	deleted := len(history.History) > 0 && history.History[0].Deleted
-	if deleted && (missing || view.Stat.EphemeralOwner != 0) {
-		v.revision, v.staleness = history.History[0], history.Staleness
-		return v, nil
-	}
-	if missing {
-		return storedVersion{}, readErr
-	}
-
-	var listed bool
-	if v.revision, listed = revisionOf(history.History, &view.Stat); !listed {
-		v.revision = tiers.Revision{
-			Number: UnknownVersion, Zxid: view.Stat.Mzxid, Time: time.UnixMilli(view.Stat.Mtime),
-		}
-	}
-	v.raw, v.revision.Size = view.Data, completeSize(path, view.Data)
 	return v, nil
 }
 

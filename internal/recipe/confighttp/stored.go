@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/tiers"
@@ -39,34 +38,10 @@ func (h *Handler) openVersion(ctx context.Context, path string, number int64) (s
 	return v, nil
 }
 
-// openCurrent returns the latest version in the history of path.
-func (h *Handler) openCurrent(ctx context.Context, path string) (storedVersion, error) {
-	view, err := latestHistory(ctx, h.cfg.Node, path)
-	if err != nil {
-		return storedVersion{}, err
-	}
-	if len(view.History) == 0 {
-		return storedVersion{}, &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
-	}
-
-	// The history has identified the current data, so any replica or cache that has it will do.
-	v := storedVersion{
-		tier: h.cfg.Node.Tier(), path: path, revision: view.History[0], staleness: view.Staleness,
-	}
-	local, err := v.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Prefix: true})
-	if err == nil && local.Stat.Mzxid == v.revision.Zxid && !v.revision.Deleted {
-		v.raw, v.revision.Size = local.Data, completeSize(path, local.Data)
-		return v, nil
-	}
-	v, err = h.openVersion(ctx, path, view.History[0].Number)
-	v.revision.Zxid, v.staleness = view.History[0].Zxid, max(v.staleness, view.Staleness)
-	return v, err
-}
-
-// latestHistory reads the newest version of path with versions.ReadLatest.
-func latestHistory(ctx context.Context, node config.Node, path string) (tiers.View, error) {
-	view, err := versions.ReadLatest(ctx, node, versions.Newest(path))
-	return alignWithZnode(view), err
+// mayHaveHistory reports whether a history could contain the znode at path, which has this Stat.
+func mayHaveHistory(t tiers.Tier, path string, stat *tiers.Stat) bool {
+	c := t.Contract(path) // empty while an agent does not know the routes
+	return stat.EphemeralOwner == 0 && (c.Histories || c.Tier == "")
 }
 
 // alignWithZnode gives the current version in a history the Mzxid of its znode, by which a cache

@@ -16,12 +16,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const (
-	// maxValueReads limits the attempts to read a current value that keeps being replaced.
-	maxValueReads = 10
-	// textBlockSize is how many bytes of a value are escaped at a time.
-	textBlockSize = 16 << 10
-)
+// textBlockSize is how many bytes of a value are escaped at a time.
+const textBlockSize = 16 << 10
 
 // ServeValue serves GET /v1/config/value as a plain read or a long poll.
 func (h *Handler) ServeValue(w http.ResponseWriter, r *http.Request) { httpjson.Handler(h.value)(w, r) }
@@ -34,14 +30,10 @@ func (h *Handler) value(w http.ResponseWriter, r *http.Request) error {
 	q.isCurrent = h.isCurrent
 	q.prepare = func(ctx context.Context) (body, error) { return h.prepareValue(ctx, r, q.key.path) }
 
-	for range maxValueReads {
-		err = q.respond(w, r)
-		replaced := errors.Is(err, tiers.ErrNoRevision) && httpinput.Param(r, "version") == ""
-		if !replaced {
-			break
-		}
+	if httpinput.Param(r, "version") != "" {
+		return q.respond(w, r)
 	}
-	return err
+	return q.respondWithCurrent(w, r)
 }
 
 // prepareValue prepares the JSON of [ValueOf].
@@ -60,25 +52,16 @@ func (h *Handler) prepareValue(ctx context.Context, r *http.Request, path string
 // openRequested returns the version that r selects.
 func (h *Handler) openRequested(
 	ctx context.Context, r *http.Request, path string,
-) (v storedVersion, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if httpinput.Param(r, "version") != "" {
-		number, err := h.versionParam(ctx, r, path, "version", 0)
-		if err != nil {
-			return storedVersion{}, err
-		}
-		return h.openVersion(ctx, path, number)
+) (storedVersion, error) {
+	if httpinput.Param(r, "version") == "" {
+		v, err := h.openCurrent(ctx, path, tiers.WantData)
+		return v.storedVersion, err
 	}
-
-	err = withQuorum(ctx, h.cfg.Node, path, func(ctx context.Context) (err error) {
-		v, err = h.openCurrent(ctx, path)
-		return err
-	})
-	if errors.Is(err, errNoQuorum) {
-		return h.openWithoutQuorum(ctx, path)
+	number, err := h.versionParam(ctx, r, path, "version", 0)
+	if err != nil {
+		return storedVersion{}, err
 	}
-	return v, err
+	return h.openVersion(ctx, path, number)
 }
 
 // jsonBody prepares a JSON object with the fields of the struct metadata and the data of v,

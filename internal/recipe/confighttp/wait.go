@@ -23,19 +23,22 @@ const (
 	recheckInterval = 30 * time.Second
 	// The reads of long polls take one of maxTurns turns, for at most maxTurnTime; see takeTurn.
 	maxTurns, maxTurnTime = 256, 250 * time.Millisecond
+	// maxValueReads limits the attempts to read a current value that keeps being replaced.
+	maxValueReads = 10
 )
 
 // errCheckFailed ends a shared wait. Its members then check again, because the failed read may have
 // begun before some of them arrived.
 var errCheckFailed = errors.New("the check of a waiting long poll has failed")
 
-// deletionBit is set in the index of a deletion, and in no other. An offline agent knows only that
-// a znode is missing. The bit shows whether a client has already received that change.
+// deletionBit is set in the index of a deletion, and in no other. Servers of 0.12.0 report a missing
+// znode with such an index instead of status 404. A client that passes one knows of the deletion, so
+// it waits as with index 0.
 const deletionBit = 1
 
 // indexOf returns the index of a version. It is equal at all servers, and never 0, which stands for
-// a path without versions. It does not depend on the version's number, which an offline agent does
-// not know, and which repeats after a restore or once the history of a deleted znode is discarded.
+// a missing znode. It does not depend on the version's number, which an offline agent does not
+// know, and which repeats after a restore or once the history of a deleted znode is discarded.
 func indexOf(r *tiers.Revision) uint64 {
 	sum := sha256.Sum256(fmt.Append(nil, int64(r.Zxid)))
 	index := max(2, binary.BigEndian.Uint64(sum[:])&longpoll.IndexMask&^deletionBit)
@@ -45,9 +48,10 @@ func indexOf(r *tiers.Revision) uint64 {
 	return index
 }
 
-// indexCheck reports whether index identifies the current state of path, and whether that state was
-// read without a quorum. It returns no data, so that a waiting long poll retains none.
-type indexCheck func(ctx context.Context, path string, index uint64) (current, stale bool, err error)
+// indexCheck reports whether index identifies the current state of path. If it does not, disputed
+// reports whether another server may still consider it current, as when no quorum has confirmed the
+// state. The check returns no data, so that a waiting long poll retains none.
+type indexCheck func(ctx context.Context, path string, index uint64) (current, disputed bool, err error)
 
 // pollKey identifies the long polls that get the same response. Reads have only the ACL identities
 // of Config.Node, which are equal for all requests.
@@ -104,6 +108,19 @@ func (q *request) respond(w http.ResponseWriter, r *http.Request) error {
 	return b.send(w, r)
 }
 
+// respondWithCurrent is like respond, but reads again if a value is replaced during the read.
+func (q *request) respondWithCurrent(w http.ResponseWriter, r *http.Request) error {
+	for range maxValueReads {
+		err := q.respond(w, r)
+		if replaced := errors.Is(err, tiers.ErrNoRevision); !replaced {
+			return err
+		}
+	}
+	// The znode exists, so the status must not be 404.
+	return fmt.Errorf("read %s: %w: a value keeps being replaced, or its chunks have been deleted: retry later",
+		q.key.path, tiers.ErrUnavailable)
+}
+
 func (q *request) poll(ctx context.Context) (body, error) {
 	expiry, cancel := context.WithTimeout(ctx, q.wait)
 	defer cancel()
@@ -143,8 +160,8 @@ func (q *request) share(ctx context.Context, polls int) (body, error) {
 // mustWait reports whether the client's index is current, or may be ahead of this process.
 func (q *request) mustWait(ctx context.Context, _ int) (bool, error) {
 	defer q.h.takeTurn(ctx)()
-	current, stale, err := q.isCurrent(ctx, q.key.path, q.key.index)
-	if err != nil || current || !stale || q.key.index == 0 {
+	current, disputed, err := q.isCurrent(ctx, q.key.path, q.key.index)
+	if err != nil || current || !disputed || q.key.index == 0 {
 		return current, err
 	}
 	// A saved state can be much older than the client's value, so fail if the result came from one.
@@ -163,14 +180,14 @@ func (q *request) waitForChange(ctx context.Context) error {
 
 	for first := true; ; first = false {
 		release := q.h.takeTurn(ctx)
-		current, stale, err := q.isCurrent(ctx, key.path, key.index)
+		current, disputed, err := q.isCurrent(ctx, key.path, key.index)
 		release()
 		if err != nil {
 			return errCheckFailed
 		}
 		pause := recheckInterval
 		if !current {
-			if clientMayBeAhead := first && stale && key.index != 0; !clientMayBeAhead {
+			if clientMayBeAhead := first && disputed && key.index != 0; !clientMayBeAhead {
 				return nil
 			}
 			pause = longpoll.CatchUpTime
@@ -201,26 +218,15 @@ func (h *Handler) takeTurn(ctx context.Context) (release func()) {
 // isCurrent is the indexCheck for a single value.
 func (h *Handler) isCurrent(
 	ctx context.Context, path string, index uint64,
-) (current, stale bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	var view tiers.View
-	err = withQuorum(ctx, h.cfg.Node, path, func(ctx context.Context) (err error) {
-		view, err = latestHistory(ctx, h.cfg.Node, path)
-		return err
-	})
-	history, stale := view.History, view.Staleness > 0
-	if errors.Is(err, errNoQuorum) {
-		var v storedVersion
-		v, err = h.openWithoutQuorum(ctx, path)
-		history, stale = []tiers.Revision{v.revision}, true
-	}
-
+) (current, disputed bool, err error) {
+	v, err := h.openCurrent(ctx, path, tiers.WantStat)
+	isDeletion := index&deletionBit != 0
 	switch {
-	case errors.Is(err, tiers.ErrNoNode), err == nil && len(history) == 0:
-		return index == 0 || stale && index&deletionBit != 0, stale, nil
+	case errors.Is(err, tiers.ErrNoNode):
+		return index == 0 || isDeletion, v.unconfirmed, nil
 	case err != nil:
-		return false, stale, err
+		return false, false, err
 	}
-	return index == indexOf(&history[0]), stale, nil
+	// A server of 0.12.0 reports an ephemeral znode as the deletion of its predecessor.
+	return index == indexOf(&v.revision), v.unconfirmed || v.ephemeral && isDeletion, nil
 }

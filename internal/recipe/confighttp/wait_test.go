@@ -27,8 +27,8 @@ func TestLongPollEndsOnChangeOrTimeout(t *testing.T) {
 	}{
 		{"timeout", "put", "", "", wait, `"version":0`},
 		{"change", "put", "", "put", time.Second, `"version":1`},
-		{"deletion", "put", "", "delete", time.Second, `"deleted":true`},
-		{"still deleted", "put delete", "", "", wait, `"deleted":true`},
+		{"deletion", "put", "", "delete", time.Second, "does not exist"},
+		{"still deleted", "put delete", "", "", wait, "does not exist"},
 		{"recreation", "put delete", "", "put", time.Second, `"version":2`},
 		{"missed recreation", "put", "delete put", "", 0, `"version":2`},
 		{"index 0", "", "put", "", 0, `"version":0`},

@@ -38,7 +38,7 @@ func Read(
 
 // ReadFresh reads the latest committed state, which needs a quorum.
 func ReadFresh(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
-	if err := checkPath(q.Path); err != nil {
+	if err := CheckPath(q.Path); err != nil {
 		return tiers.View{}, err
 	}
 	q.Fresh = true
@@ -79,23 +79,8 @@ func read(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, 
 	return v, err
 }
 
-// CheckReadable returns the errors of a history read that need no response from a member: the path
-// is invalid, or its tier supports no history.
-func CheckReadable(t tiers.Tier, path string) error {
-	if err := checkPath(path); err != nil {
-		return err
-	}
-	// The contract is empty while an agent does not know the routes.
-	if c := t.Contract(path); c.Tier != "" && !c.Histories {
-		return &tiers.ContractError{
-			Tier: c.Tier, Path: path, What: "reading version history",
-			Hint: "route the path to the strong tier, or to the readonly one",
-		}
-	}
-	return nil
-}
-
-func checkPath(path string) error {
+// CheckPath returns tiers.ErrBadArguments, with advice, unless path is valid.
+func CheckPath(path string) error {
 	if !tiers.ValidPath(path) {
 		return fmt.Errorf("%w: %q: %s",
 			tiers.ErrBadArguments, path, pathcheck.Advice(path, "/config/limits"))
