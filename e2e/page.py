@@ -385,7 +385,7 @@ def changes_are_asked_for_twice_and_audited():
         page.click("editor", "Review")
         page.shows("dialog", "-limit: 10", "+limit: 11")
         page.click("dialog", "Save")
-        page.shows("dialog", "has changed since it was read")
+        page.shows("dialog", "has changed, or was deleted and recreated, since it was read")
         page.driver.switch_to.active_element.send_keys(Keys.ESCAPE)
         page.click("editor", "Cancel")
         page.click("dialog", "Discard")
@@ -423,7 +423,7 @@ def changes_are_asked_for_twice_and_audited():
         page.click("dialog", "Delete")
         page.shows("znode", "does not exist")
         page.shows("versions", "deleted")
-    audited(member, "PUT /v1/config/value?path=%2Fconfig%2Fapp&seen=1&message=for+the+sale", "PUT /v1/config/rollback",
+    audited(member, "PUT /v1/config/value?path=%2Fconfig%2Fapp&message=for+the+sale&changed_zxid=0x", "PUT /v1/config/rollback",
             "PUT /v1/services/api/127.0.0.1%3A9090/drain?why=a+new+disk", "DELETE /v1/tree?path=%2Fconfig%2Fapp")
 
 
@@ -489,7 +489,7 @@ def long_values_go_by_file():
         upload("\n".join(prices[1:]))
         page.shows("dialog", "-0: free", "new.yaml")
         page.click("dialog", "Save")
-        page.shows("dialog", "current version is 1, expected 0")
+        page.shows("dialog", "has changed, or was deleted and recreated, since it was read")
         page.driver.switch_to.active_element.send_keys(Keys.ESCAPE)
         page.click("editor", "Cancel")
         page.click("dialog", "Discard")

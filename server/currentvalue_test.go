@@ -170,3 +170,53 @@ func TestOfflineAgentReportsOnlyCachedPathsAsMissing(t *testing.T) {
 		}
 	})
 }
+
+func TestEveryReadHasETagOfLastWrite(t *testing.T) {
+	t.Parallel()
+	forEachValueServer(t, func(t *testing.T, c *valueOutage) {
+		writes := map[string]string{"/hosts/h1&ttl=1h": "up", "/config/large": strings.Repeat("0123456789", 500_000)}
+		for _, path := range valueOnEachRoute {
+			writes[path] = "small"
+		}
+		for target, value := range writes {
+			path, _, _ := strings.Cut(target, "&")
+			earlier := map[string]bool{"": true}
+			for _, step := range []string{"creation", "change", "recreation"} {
+				if step == "recreation" {
+					c.remove(path)
+					<-time.After(time.Second) // for gossip
+				}
+				w := c.request(c.reader, "PUT", "/v1/config/value?path="+target, value)
+				written := w.Header().Get("ETag")
+				if earlier[written] {
+					t.Errorf("PUT %s at its %s = %d with the ETag %q, want a new one", target, step, w.Code, written)
+				}
+				earlier[written] = true
+				<-time.After(time.Second)
+				for _, read := range []string{"tree?", "tree/value?", "config/value?", "config/value?index=0&"} {
+					for _, node := range []int{0, c.reader} {
+						if got := c.request(node, "GET", "/v1/"+read+"path="+path, "").Header().Get("ETag"); got != written {
+							t.Errorf("ETag of %spath=%s at node %d = %s, want %s", read, path, node, got, written)
+						}
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestSharedPollsHaveETag(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := newValueOutage(t, coord.Voter)
+		index, polls := c.read(plainValue).Index, make(chan valueResponse, 3)
+		for range cap(polls) {
+			go func() { polls <- c.read(plainValue, "&index=", index) }()
+		}
+		<-time.After(time.Second)
+		c.set(plainValue, "after")
+		for range cap(polls) {
+			c.expectETag(plainValue, (<-polls).etag)
+		}
+	})
+}

@@ -135,6 +135,7 @@ func (c *valueOutage) kill(members ...int) {
 type valueResponse struct {
 	confighttp.Value
 	status int
+	etag   string
 	body   string
 	took   time.Duration
 }
@@ -152,6 +153,7 @@ func (c *valueOutage) read(path string, parameters ...any) valueResponse {
 	began := time.Now()
 	w := c.request(c.reader, "GET", "/v1/config/value?path="+path+fmt.Sprint(parameters...), "")
 	r := valueResponse{status: w.Code, body: fmt.Sprintf("%.300s", w.Body), took: time.Since(began)}
+	r.etag = w.Header().Get("ETag")
 	if w.Code == http.StatusOK {
 		if err := json.Unmarshal(w.Body.Bytes(), &r.Value); err != nil {
 			c.t.Errorf("GET %s = %v, want JSON", path, r)
@@ -169,12 +171,13 @@ func (c *valueOutage) expectStatus(want int, path string, parameters ...any) val
 	return r
 }
 
-func (c *valueOutage) expectETag(path string, want int64) {
+// expectETag checks the ETag of a raw value.
+func (c *valueOutage) expectETag(path, want string) {
 	c.t.Helper()
 	began := time.Now()
 	w := c.request(c.reader, "GET", "/v1/tree/value?path="+path, "")
-	if got := w.Header().Get("ETag"); got != fmt.Sprintf(`"%d"`, want) || time.Since(began) > promptRead {
-		c.t.Errorf("ETag of %s = %s (status %d) after %v, want %d without a wait",
+	if got := w.Header().Get("ETag"); got != want || got == "" || time.Since(began) > promptRead {
+		c.t.Errorf("ETag of %s = %s (status %d) after %v, want %s without a wait",
 			path, got, w.Code, time.Since(began), want)
 	}
 }
@@ -244,8 +247,10 @@ func TestHTTPValuesOutliveQuorum(t *testing.T) {
 		if before.Version.Version != 2 || before.StalenessMS != 0 {
 			t.Fatalf("GET with a quorum = %v, want version 2 without staleness", before)
 		}
-		c.expectETag(recreatedValue, 2)
-		c.expectETag(plainValue, 0)
+		etags := make(map[string]string)
+		for _, path := range []string{recreatedValue, plainValue, eventualValue} {
+			etags[path] = c.read(path).etag
+		}
 
 		// The first requests are in flight when the reader notices the outage.
 		s.begin(c)
@@ -271,9 +276,12 @@ func TestHTTPValuesOutliveQuorum(t *testing.T) {
 		if age := time.Duration(r.StalenessMS) * time.Millisecond; age < 14*time.Second || age > 20*time.Second {
 			t.Errorf("staleness = %v, want about the 15s of the outage", age)
 		}
-		c.expectETag(recreatedValue, version)
-		c.expectETag(plainValue, plainVersion)
-		c.expectETag(eventualValue, 0)
+		for path, want := range etags {
+			c.expectETag(path, want)
+			if got := c.read(path).etag; got != want {
+				t.Errorf("ETag of %s = %s, want %s as before the outage", path, got, want)
+			}
+		}
 
 		c.expectStatus(http.StatusNotFound, missingValue)
 		c.expectStatus(http.StatusNotFound, deletedValue)
@@ -382,7 +390,7 @@ func TestHTTPValuesAreServedAfterOfflineStart(t *testing.T) {
 				if !r.has("before") || r.Index != before.Index || r.StalenessMS < 3000 || r.took > time.Second {
 					t.Errorf("GET = %v, want the stale value with index %d within 1s", r, before.Index)
 				}
-				c.expectETag(recreatedValue, confighttp.UnknownVersion)
+				c.expectETag(recreatedValue, before.etag)
 				if r := c.read(largePath); !r.has(large) || r.Size != len(large) || r.Index != largeBefore.Index {
 					t.Errorf("GET %s = %v, want the value with index %d", largePath, r, largeBefore.Index)
 				}

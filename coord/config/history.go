@@ -143,10 +143,14 @@ func rollback(
 			return 0, attempts.Explain(ctx, err)
 		}
 		last := now.History[0]
-		if seen != nil && *seen != last.Number {
+		deleted := now.Stat == tiers.Stat{} // last.Deleted is false if the deletion is hidden.
+		// The history omits an ephemeral znode, and has another zxid than the znode after a restore.
+		if !deleted {
+			last.Zxid, last.Deleted = now.Stat.Mzxid, false
+		}
+		if seen != nil && *seen != last.Number && (last.Deleted || *seen != int64(last.Zxid)) {
 			return 0, &ChangedError{Path: path, Seen: *seen, Is: last}
 		}
-		deleted := now.Stat == tiers.Stat{} // last.Deleted is false if the deletion is hidden.
 		if last.Number == number && !deleted {
 			return 0, fmt.Errorf("%w: version %d of %s is already the current version",
 				tiers.ErrBadArguments, number, path)

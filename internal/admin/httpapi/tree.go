@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/recipe/large"
@@ -68,6 +69,8 @@ type shownZnode struct {
 	Children    []string `json:"children"`
 	ChildCount  int      `json:"child_count"`
 	ChildOffset int      `json:"child_offset,omitempty"`
+
+	mzxid tiers.Zxid
 }
 
 // treeFor returns the tree with the ACL identities of the caller of r, unless that caller may not
@@ -97,7 +100,15 @@ func (z *Tree) serveJSON(
 
 // ServeZnode serves GET /v1/tree?path=PATH. like=TEXT lists only the children whose names contain
 // TEXT; see childPage for paging.
-func (z *Tree) ServeZnode(w http.ResponseWriter, r *http.Request) { z.serveJSON(w, r, showZnode) }
+func (z *Tree) ServeZnode(w http.ResponseWriter, r *http.Request) {
+	z.serveJSON(w, r, func(r *http.Request, t data.Tree) (any, error) {
+		znode, err := showZnode(r, t)
+		if err == nil {
+			w.Header().Set("ETag", etag.Of(znode.mzxid))
+		}
+		return znode, err
+	})
+}
 
 // invalidPath returns the error for a query parameter that is not a usable path.
 func invalidPath(parameter, path, example string) error {
@@ -105,7 +116,7 @@ func invalidPath(parameter, path, example string) error {
 		tiers.ErrBadArguments)
 }
 
-func showZnode(r *http.Request, t data.Tree) (any, error) {
+func showZnode(r *http.Request, t data.Tree) (*shownZnode, error) {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
 		return nil, invalidPath("path", path, "/config")
@@ -135,7 +146,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
 		Changed: time.UnixMilli(v.Stat.Mtime).UTC(), ChangedZxid: v.Stat.Mzxid.String(),
 		Children:   append([]string{}, names[first:end]...),
-		ChildCount: len(names), ChildOffset: first,
+		ChildCount: len(names), ChildOffset: first, mzxid: v.Stat.Mzxid,
 	}
 	z.setTiers(t.Tier())
 	z.readACL(r.Context(), t)

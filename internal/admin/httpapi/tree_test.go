@@ -76,7 +76,7 @@ func TestTreeEndpointsReadSearchAndDelete(t *testing.T) {
 		{"DELETE", "?path=/a/x&version=1&below=true", "409 "},
 		{"GET", "?path=/a/x", `"changed_zxid":"0x`},
 		{"DELETE", "?path=/a/x&version=0&changed_zxid=0x7f&below=true", "409 "},
-		{"DELETE", "?path=/a/x&version=0&changed_zxid=x&below=true", "400 changed_zxid="},
+		{"DELETE", "?path=/a/x&version=0&changed_zxid=x&below=true", "400 bad arguments: changed_zxid="},
 		{"DELETE", "?path=/a/x", "400 version="},
 		{"DELETE", "?path=/&version=0", "400 path="},
 		{"DELETE", "?path=/zookeeper/strata&version=0", "400 cannot delete /zookeeper/strata:"},
@@ -151,7 +151,7 @@ func TestTreeMarksTTLZnode(t *testing.T) {
 	for path, want := range map[string]bool{"/hosts": false, "/hosts/h1": true} {
 		r := httptest.NewRequestWithContext(t.Context(), "GET", "/v1/tree?path="+path, nil)
 		z, err := showZnode(r, treeNode{tier})
-		if err != nil || z.(*shownZnode).HasTTL != want {
+		if err != nil || z.HasTTL != want {
 			t.Errorf("znode %s = %+v, %v, want HasTTL %t", path, z, err, want)
 		}
 	}

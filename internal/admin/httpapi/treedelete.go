@@ -10,18 +10,18 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpinput"
-	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // deletion is a request to delete a znode. All its conditions must hold.
 type deletion struct {
 	path string
-	// version is the expected Stat.Version, which is negative after an overflow. Unlike in
+	// version is the expected Stat.Version, or nil. It is negative after an overflow. Unlike in
 	// ZooKeeper's protocol, -1 matches only a znode with that version.
-	version int32
+	version *int32
 	zxid    *tiers.Zxid // the expected Stat.Mzxid, or nil
 	headers etag.Condition
 }
@@ -32,17 +32,15 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 	if d.headers, err = etag.Parse(r); err != nil {
 		return d, err
 	}
-	if text := q.Get("changed_zxid"); text != "" {
-		zxid, err := strconv.ParseInt(text, 0, 64)
-		if err != nil {
-			return d, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
-				tiers.ErrBadArguments)
-		}
-		d.zxid = new(tiers.Zxid(zxid))
+	if d.zxid, err = confighttp.ParseChangedZxid(r); err != nil {
+		return d, err
 	}
 
-	version, err := strconv.ParseInt(q.Get("version"), 10, 32)
-	d.version = int32(version)
+	if q.Has("version") || !d.headers.HasMatch() {
+		var version int64
+		version, err = strconv.ParseInt(q.Get("version"), 10, 32)
+		d.version = new(int32(version))
+	}
 	switch {
 	case !tiers.ValidPath(d.path) || d.path == "/":
 		err = invalidPath("path", d.path, "/config/limits")
@@ -50,12 +48,8 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 		err = fmt.Errorf("cannot delete %s: the path is reserved for ZooKeeper and Strata: %w",
 			d.path, tiers.ErrBadArguments)
 	case err != nil:
-		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it: %w",
+		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it, or no version and the ETag in If-Match: %w",
 			q.Get("version"), tiers.ErrBadArguments)
-	case d.headers.RequiresUnknown():
-		err = httpjson.Errorf(http.StatusPreconditionFailed,
-			"delete %s: If-Match does not hold, because the version was unknown when the value was read: read the value again while a quorum is reachable",
-			d.path)
 	case r.Header.Get("Strata-Confirm") != "delete":
 		err = fmt.Errorf("this deletes data: confirm it with the header Strata-Confirm: delete: %w",
 			tiers.ErrBadArguments)
@@ -63,11 +57,8 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 	return d, err
 }
 
-// ServeDelete serves DELETE /v1/tree?path=PATH&version=N, which requires the header
-// "Strata-Confirm: delete". N is the expected version, and the optional changed_zxid is the
-// expected zxid of the last change. If-Match and If-None-Match refer to the ETag of GET
-// /v1/tree/value. With below=true, descendants are deleted first, and an error says whether some of
-// them have been deleted.
+// ServeDelete serves DELETE /v1/tree. With below=true, descendants are deleted first, and an error
+// says whether some of them have been deleted.
 func (z *Tree) ServeDelete(w http.ResponseWriter, r *http.Request) { z.serveJSON(w, r, z.remove) }
 
 func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
@@ -92,6 +83,12 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}
 	as := apptier.View{Tree: tiers.As(t.Tier(), authorOf(r))} // the history shows this author
 	conditions, err := deleteIfUnchanged(r.Context(), as, path, &stat)
+	for d.headers.IsSet() && steps.IsConflict(err) { // the headers decide about the new state too
+		if stat, err = d.check(r.Context(), t); err != nil {
+			return nil, err
+		}
+		conditions, err = deleteIfUnchanged(r.Context(), as, path, &stat)
+	}
 	if errors.Is(err, tiers.ErrNotEmpty) && below {
 		if !t.Tier().Contract(path).Multi { // only a transaction can repeat the conditions
 			conditions = nil
@@ -112,13 +109,18 @@ func (d *deletion) check(ctx context.Context, t data.Tree) (tiers.Stat, error) {
 	if err != nil {
 		return tiers.Stat{}, err
 	}
-	if d.headers.IsSet() {
-		number := confighttp.NumberOf(ctx, t, d.path, &v.Stat)
-		if err := d.headers.Check("delete", d.path, number, true); err != nil {
-			return tiers.Stat{}, err
+	state := etag.State{Exists: true, Mzxid: v.Stat.Mzxid}
+	if d.headers.ListsVersion() {
+		state.Version = confighttp.NumberOf(ctx, t, d.path, &v.Stat)
+		if state.Version == confighttp.UnknownVersion {
+			return tiers.Stat{}, fmt.Errorf("delete %s: %w: its history cannot be read, so nothing was deleted: retry",
+				d.path, tiers.ErrUnavailable)
 		}
 	}
-	if v.Stat.Version != d.version || d.zxid != nil && v.Stat.Mzxid != *d.zxid {
+	if err := d.headers.Check("delete", d.path, state); err != nil {
+		return tiers.Stat{}, err
+	}
+	if d.version != nil && v.Stat.Version != *d.version || d.zxid != nil && v.Stat.Mzxid != *d.zxid {
 		return tiers.Stat{}, &tiers.OpError{Op: "delete", Path: d.path, Err: tiers.ErrBadVersion}
 	}
 	return v.Stat, nil

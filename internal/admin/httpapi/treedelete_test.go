@@ -6,9 +6,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -152,14 +154,23 @@ func TestTreeDeleteHonorsEveryCondition(t *testing.T) {
 	basic, eventual := memtier.Full, memtier.Full
 	basic.ExtendedOps = false
 	eventual.Conditional, eventual.ExtendedOps = false, false
-	// The znode has been recreated, so its ETag is "2" and its version is 0.
+	// The znode has been recreated, so its number in the history is 2, and its version is 0.
+	// ETAG and OLD stand for its ETag and that of its predecessor.
 	for _, c := range []struct {
 		name, query, header string
 		contract            tiers.Contract
 		overflowedTo        int32
 		want                int
 	}{
-		{name: "current ETag", query: "version=0", header: `If-Match: "2"`, want: 200},
+		{name: "current ETag", header: `If-Match: ETAG`, want: 200},
+		{name: "predecessor's ETag", header: `If-Match: OLD`, want: 412},
+		{name: "predecessor's ETag and version", query: "version=0", header: `If-Match: OLD`, want: 412},
+		{name: "ETag with empty version", query: "version=", header: `If-Match: ETAG`, want: 400},
+		{name: "only an excluded ETag", header: `If-None-Match: OLD`, want: 400},
+		{name: "empty zxid", query: "version=0&changed_zxid=", want: 400},
+		{name: "bare zxid", query: "version=0&changed_zxid", want: 400},
+		{name: "eventual with ETag", header: `If-Match: ETAG`, contract: eventual, want: 200},
+		{name: "current number", query: "version=0", header: `If-Match: "2"`, want: 200},
 		{name: "any ETag", query: "version=0", header: `If-Match: *`, want: 200},
 		{name: "version as ETag", query: "version=0", header: `If-Match: "0"`, want: 412},
 		{name: "weak ETag", query: "version=0", header: `If-Match: W/"2"`, want: 412},
@@ -183,17 +194,19 @@ func TestTreeDeleteHonorsEveryCondition(t *testing.T) {
 			tier := memtier.New(memtier.Options{Contract: c.contract, Histories: 10})
 			defer tier.Close()
 			putEmptyZnodes(t, tier, "/a")
+			old := etag.Of(tier.Zxid())
 			if err := data.Delete(t.Context(), treeNode{tier}, "/a"); err != nil {
 				t.Fatal(err)
 			}
 			putEmptyZnodes(t, tier, "/a")
+			tags := strings.NewReplacer("ETAG", etag.Of(tier.Zxid()), "OLD", old)
 
 			var z Tree
 			z.Start(treeNode{overflowedTier{tier, c.overflowedTo}})
 			r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete, "/v1/tree?path=/a&"+c.query, nil)
 			r.Header.Set("Strata-Confirm", "delete")
 			if name, value, found := strings.Cut(c.header, ":"); found {
-				r.Header.Set(name, value)
+				r.Header.Set(name, tags.Replace(value))
 			}
 			w := httptest.NewRecorder()
 			z.ServeDelete(w, r)
@@ -204,5 +217,35 @@ func TestTreeDeleteHonorsEveryCondition(t *testing.T) {
 				t.Errorf("Stat = %v, want a deletion only with status 200", err)
 			}
 		})
+	}
+}
+
+// racedTier calls a function before each write.
+type racedTier struct {
+	tiers.Tier
+	before func()
+}
+
+func (t racedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	t.before()
+	return t.Tier.Submit(ctx, txn)
+}
+
+func TestTreeDeleteAppliesIfMatchToConcurrentWrite(t *testing.T) {
+	t.Parallel()
+	for tag, want := range map[string]int{"ETAG": http.StatusPreconditionFailed, "*": http.StatusOK} {
+		tier := memtier.New(memtier.Options{})
+		defer tier.Close()
+		putEmptyZnodes(t, tier, "/a")
+		var z Tree
+		z.Start(treeNode{racedTier{tier, sync.OnceFunc(func() { putEmptyZnodes(t, tier, "/a") })}})
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete, "/v1/tree?path=/a", nil)
+		r.Header.Set("Strata-Confirm", "delete")
+		r.Header.Set("If-Match", strings.ReplaceAll(tag, "ETAG", etag.Of(tier.Zxid())))
+		w := httptest.NewRecorder()
+		z.ServeDelete(w, r)
+		if w.Code != want {
+			t.Errorf("DELETE with If-Match: %s = %d %s, want %d", tag, w.Code, w.Body, want)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/internal/recipe/large"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -27,10 +26,8 @@ func (z *Tree) ServeValue(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sendValue sends the complete raw value of the znode that r names. The ETag is the version
-// that PUT /v1/config/value expects in If-Match or its "seen" parameter, or
-// confighttp.UnknownVersion. The header Strata-Changed-Zxid also distinguishes a recreated znode. If
-// sendValue returns an error, it has sent nothing.
+// sendValue sends the complete raw value of the znode that r names. If it returns an error, it has
+// sent nothing.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
@@ -58,10 +55,9 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 		size = int64(len(v.Data))
 	}
 
-	version := confighttp.NumberOf(r.Context(), t, q.Path, &v.Stat)
 	header := http.Header{}
 	header.Set("Content-Disposition", "attachment")
-	header.Set("ETag", etag.Of(version))
+	header.Set("ETag", etag.Of(v.Stat.Mzxid))
 	header.Set("Strata-Changed-Zxid", v.Stat.Mzxid.String())
 	return httpjson.Stream(w, r, httpjson.Body{
 		ContentType: "application/octet-stream", Size: size, Header: header,

@@ -121,15 +121,11 @@ export async function askUntilDenied(path) {
   }
 }
 
-// The server reports this version while it cannot read a value's history. No write accepts it.
-export const unknownVersion = -2;
-
-// whole returns the value of a znode, as a Blob, its version, which can be unknownVersion, and the
-// zxid of its last change. Without a history, only the zxid identifies a recreated znode.
+// whole returns the value of a znode, as a Blob, and the zxid of its last change. A write passes that
+// instead of the ETag, which a proxy weakens if it compresses the response.
 export const whole = (path) =>
   request(query("/v1/tree/value", {path}), asOwner(patient()), async (answer) => ({
     blob: await answer.blob(),
-    version: Number(answer.headers.get("ETag").slice(1, -1)),
     zxid: answer.headers.get("Strata-Changed-Zxid"),
   }));
 

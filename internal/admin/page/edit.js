@@ -1,5 +1,5 @@
 // Writing a value: as text, or from a file, which may be long and need not be text.
-import {ask, isTransient, patient, query, unknownVersion, whole} from "./ask.js";
+import {ask, isTransient, patient, query, whole} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {drafts, hasInput} from "./drafts.js";
 import {link, page} from "./page.js";
@@ -10,12 +10,12 @@ import {jsonWarning, rolloutWarnings} from "./valuewarnings.js";
 import {nearestContract, saveRestriction} from "./znodetier.js";
 
 // In addition to the fields of a Draft, this module uses:
-//   - seen and zxid: the version that the draft replaces, and the zxid of that version
+//   - zxid: the last change of the value that the draft replaces
 //   - lineEnd: the line ending of the stored text
 //   - busy: a review or a save is in flight, which would miss any further input
 //   - unconfirmed: the outcome of a save is unknown
 
-const taken = new Map(); // the version and zxid of the values that were downloaded here, by path
+const taken = new Map(); // the zxids of the values that were downloaded here, by path
 
 const mostCompared = 8 << 20; // bytes: what is longer is not shown as lines that change
 const mostSent = 64 << 20; // that is what the member takes
@@ -31,37 +31,31 @@ async function textOf(blob) {
 }
 
 export async function download(path) {
-  const {blob, version, zxid} = await whole(path);
-  taken.set(path, {version, zxid});
+  const {blob, zxid} = await whole(path);
+  taken.set(path, zxid);
   const url = URL.createObjectURL(blob);
   Object.assign(document.createElement("a"), {
     href: url,
     download: path.split("/").at(-1),
   }).click();
   setTimeout(() => URL.revokeObjectURL(url), 60000);
-  const name = version === unknownVersion ? "an unknown version" : "version " + version;
-  page.say(`Downloaded ${name} of ${path}`);
+  page.say(`Downloaded ${path}`);
 }
 
-// edit begins to change a value. Text that is shown whole and its version come from one answer, so
-// that nobody's change is lost. For others, version is the one that is shown.
-export async function edit({path, cut, binary, size, changed_zxid}, version) {
+// edit begins to change a value. Text that is shown whole and its zxid come from one response, so
+// that no change is lost. Other values have the zxid of their download, or the one that is shown.
+export async function edit({path, cut, binary, size, changed_zxid}) {
   const present = cut || binary ? undefined : await whole(path),
     editable = present && editableText(await textOf(present.blob));
   if (drafts.has(path)) return; // an earlier click has opened it meanwhile
-  if (present?.version === unknownVersion)
-    throw new Error(`Cannot edit ${path}: its version is unknown while no quorum is reachable.`);
-  if (!editable && taken.get(path)?.version === unknownVersion)
-    throw new Error(`Cannot edit ${path}: the downloaded version is unknown. Download it again.`);
   if (editable) {
-    const {version: seen, zxid} = present;
-    drafts.set(path, {path, size, ...editable, was: editable.text, seen, zxid, message: ""});
+    drafts.set(path, {path, size, ...editable, was: editable.text, zxid: present.zxid, message: ""});
   } else {
     const reason = cut
       ? "This value is too large for the text editor."
       : "The text editor would alter this value, which is binary or has irregular line endings.";
-    const {version: seen, zxid} = taken.get(path) ?? {version, zxid: changed_zxid};
-    drafts.set(path, {path, size, reason, seen, zxid, downloaded: taken.has(path), message: ""});
+    const zxid = taken.get(path) ?? changed_zxid;
+    drafts.set(path, {path, size, reason, zxid, downloaded: taken.has(path), message: ""});
   }
   page.draw();
   document.getElementById("draft")?.focus();
@@ -70,7 +64,7 @@ export async function edit({path, cut, binary, size, changed_zxid}, version) {
 // create begins a new value below a path.
 export function create(below) {
   const path = (below === "/" ? "" : below) + "/";
-  drafts.set(below, {path, below, size: 0, text: "", was: "", lineEnd: "\n", seen: -1, message: ""});
+  drafts.set(below, {path, below, size: 0, text: "", was: "", lineEnd: "\n", message: ""});
   page.draw();
   document.getElementById("draft-path")?.focus();
 }
@@ -124,13 +118,13 @@ async function isStored(path, value) {
 }
 
 async function save(draft) {
-  const {path, below, file, text, lineEnd, seen, zxid, message} = draft;
+  const {path, below, file, text, lineEnd, zxid, message} = draft;
   const body = file || new Blob([text.replaceAll("\n", lineEnd)]);
-  const target = query("/v1/config/value", {path, seen, message, ...(!below && {changed_zxid: zxid})});
+  const target = query("/v1/config/value", {path, message, ...(below ? {seen: -1} : {changed_zxid: zxid})});
   let result;
   try {
     const done = await ask(target, {method: "PUT", body, ...patient()});
-    result = done.version === unknownVersion ? `Saved ${path}` : `Saved ${path} as version ${done.version}`;
+    result = done.version < 0 ? `Saved ${path}` : `Saved ${path} as version ${done.version}`;
   } catch (error) {
     if (isTransient(error) && error.status !== 429) draft.unconfirmed = true;
     if (error.status !== 409) throw error;
@@ -209,7 +203,7 @@ export function editor(at) {
     draft[name] = e.target.value;
     page.draw();
   };
-  const {path, below, file, text, was, seen, message, busy} = draft;
+  const {path, below, file, text, was, message, busy} = draft;
   return h(
     "form",
     {
@@ -236,8 +230,8 @@ export function editor(at) {
     draft.reason && h("p", {}, draft.reason + " Upload a file to replace it."),
     text === undefined &&
       nothing(
-        `The upload succeeds only if version ${seen}, which you ` +
-          `${draft.downloaded ? "downloaded" : "viewed"}, is still the current version.`,
+        "The upload succeeds only if the value has not changed since you " +
+          (draft.downloaded ? "downloaded it." : "viewed it."),
       ),
     text !== undefined &&
       !file &&

@@ -243,7 +243,7 @@ function details() {
     h(
       "p",
       {class: "actions"},
-      changes && maySave(path) && !znode.has_ttl && button("Edit", () => edit(znode, version)),
+      changes && maySave(path) && !znode.has_ttl && button("Edit", () => edit(znode)),
       znode.size > 0 && button("Download", () => download(path)),
       znode.owner && endSessionButton(znode.owner),
       changes && !reserved && button("Delete", remove, "danger"),

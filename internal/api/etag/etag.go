@@ -1,5 +1,9 @@
 // Package etag defines the entity tags of values in Strata's HTTP APIs, and evaluates the headers
-// If-Match and If-None-Match of a write. The tag of a value is its version number in double quotes.
+// If-Match and If-None-Match of a write.
+//
+// The tag of a value is derived from the zxid of its last write, so it changes whenever the znode is
+// modified or recreated, and is equal at all servers. A condition can also list a version number in
+// double quotes, which no tag resembles.
 package etag
 
 import (
@@ -13,11 +17,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Unknown stands for the version of a value whose history cannot be read.
-const Unknown int64 = -2
+// prefix starts every entity tag. It is not "0x", which some languages parse as a version number.
+const prefix = `"z`
 
-// Of returns the entity tag of a value with the given version number.
-func Of(version int64) string { return strconv.Quote(strconv.FormatInt(version, 10)) }
+// Of returns the entity tag of a value whose znode has the given Mzxid.
+func Of(mzxid tiers.Zxid) string {
+	tag := append(make([]byte, 0, len(prefix)+len(`ffffffffffffffff"`)), prefix...)
+	return string(append(strconv.AppendUint(tag, uint64(mzxid), 16), '"'))
+}
 
 // Condition holds the entity tags of If-Match and If-None-Match. The zero value always holds.
 type Condition struct {
@@ -33,15 +40,16 @@ func Parse(r *http.Request) (c Condition, err error) {
 	return c, err
 }
 
-// parseTags returns the entity tags in a header. An empty header is an error, because it usually
-// comes from a script that has failed to read the ETag.
+// parseTags returns the entity tags in a header. An empty header or tag is an error, because it
+// usually comes from a script that has failed to read the ETag.
 func parseTags(r *http.Request, header string) (tags []string, err error) {
 	for _, list := range r.Header.Values(header) {
 		for tag := range strings.SplitSeq(list, ",") {
 			tag = strings.TrimSpace(tag)
 			rest, opened := strings.CutPrefix(strings.TrimPrefix(tag, "W/"), `"`)
-			if quoted := opened && strings.HasSuffix(rest, `"`); !quoted && tag != "*" {
-				return nil, fmt.Errorf(`%w: %s: %.100s: want *, or the ETag of GET /v1/tree/value with its quotes, like "3"`,
+			text, closed := strings.CutSuffix(rest, `"`)
+			if valid := opened && closed && text != ""; !valid && tag != "*" {
+				return nil, fmt.Errorf(`%w: %s: %.100s: want *, or the value's ETag with its quotes, like "z10000002a"`,
 					tiers.ErrBadArguments, header, list)
 			}
 			tags = append(tags, tag)
@@ -53,37 +61,50 @@ func parseTags(r *http.Request, header string) (tags []string, err error) {
 // IsSet reports whether the request has either header.
 func (c Condition) IsSet() bool { return c.match != nil || c.noneMatch != nil }
 
-// RequiresUnknown reports whether If-Match lists only the tag of [Unknown], and so can never hold.
-func (c Condition) RequiresUnknown() bool {
-	return len(c.match) == 1 && strings.TrimPrefix(c.match[0], "W/") == Of(Unknown)
+// HasMatch reports whether the request has If-Match.
+func (c Condition) HasMatch() bool { return c.match != nil }
+
+// ListsVersion reports whether either header has anything other than * and the results of [Of].
+func (c Condition) ListsVersion() bool {
+	isVersion := func(tag string) bool {
+		return tag != "*" && !strings.HasPrefix(strings.TrimPrefix(tag, "W/"), prefix)
+	}
+	return slices.ContainsFunc(c.match, isVersion) || slices.ContainsFunc(c.noneMatch, isVersion)
 }
 
-// Check returns an error with status 412 unless c holds for a value with the given version. The
-// error names the operation op and the path.
-func (c Condition) Check(op, path string, version int64, exists bool) error {
-	tag, unknown := Of(version), Of(Unknown)
-	listed := func(tags []string, tag string) bool {
-		return exists && (slices.Contains(tags, "*") || tag != unknown && slices.Contains(tags, tag))
+// State is the current state of a value. The zero value describes a missing znode.
+type State struct {
+	Exists  bool
+	Mzxid   tiers.Zxid
+	Version int64 // needed only if [Condition.ListsVersion]
+}
+
+// Check returns an error with status 412 unless c holds for a value in the given state. The error
+// names the operation op and the path.
+func (c Condition) Check(op, path string, s State) error {
+	tag, version := Of(s.Mzxid), strconv.Quote(strconv.FormatInt(s.Version, 10))
+	matches := func(listed string) bool {
+		return s.Exists && (listed == "*" || listed == tag || listed == version)
 	}
-	failed := func(header string) error {
-		state := "does not exist"
-		if exists {
-			state = "has the ETag " + tag
-		}
-		return httpjson.Errorf(http.StatusPreconditionFailed,
-			"%s %s: %s does not hold, because the value %s: read the current value and retry",
-			op, path, header, state)
+	matchesWeakly := func(listed string) bool { return matches(strings.TrimPrefix(listed, "W/")) }
+
+	var header string
+	switch {
+	case c.match != nil && !slices.ContainsFunc(c.match, matches):
+		header = "If-Match"
+	case slices.ContainsFunc(c.noneMatch, matchesWeakly):
+		header = "If-None-Match"
+	default:
+		return nil
 	}
 
-	// An unknown version could be any version, so it satisfies neither header. Only If-None-Match
-	// accepts weak tags.
-	switch {
-	case c.match != nil && !listed(c.match, tag):
-		return failed("If-Match")
-	case listed(c.noneMatch, tag), listed(c.noneMatch, "W/"+tag),
-		slices.Contains(c.noneMatch, unknown), slices.Contains(c.noneMatch, "W/"+unknown),
-		c.noneMatch != nil && version == Unknown:
-		return failed("If-None-Match")
+	state := "has the ETag " + tag
+	if !s.Exists {
+		state = "does not exist"
+	} else if c.ListsVersion() {
+		state += " and the version " + version
 	}
-	return nil
+	return httpjson.Errorf(http.StatusPreconditionFailed,
+		"%s %s: %s does not hold, because the value %s: read the current value and retry",
+		op, path, header, state)
 }

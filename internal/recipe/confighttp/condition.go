@@ -43,8 +43,9 @@ func parseCondition(r *http.Request) (c condition, err error) {
 	return c, err
 }
 
-// parseZxid returns the parameter changed_zxid, or nil if it is absent.
-func parseZxid(r *http.Request) (*tiers.Zxid, error) {
+// ParseChangedZxid returns the parameter changed_zxid, or nil if it is absent. An empty one is an
+// error, because it usually comes from a script that has failed to read it.
+func ParseChangedZxid(r *http.Request) (*tiers.Zxid, error) {
 	if !r.URL.Query().Has("changed_zxid") {
 		return nil, nil
 	}
@@ -58,7 +59,7 @@ func parseZxid(r *http.Request) (*tiers.Zxid, error) {
 }
 
 // write makes a change if the condition holds. If seen is not nil, change must fail with a
-// *config.ChangedError unless that is the current version.
+// *config.ChangedError unless that is the number or the zxid of the current version.
 func (c condition) write(change func(seen *int64) error) error {
 	if !c.headers.IsSet() && c.zxid == nil {
 		return change(c.seen)
@@ -77,23 +78,25 @@ func (c condition) write(change func(seen *int64) error) error {
 			return err
 		}
 		expected = changed.Is.Number
-		if c.zxid != nil { // without a history, a recreated znode can have the same number
-			expected = int64(*c.zxid)
+		if exists(&changed.Is) { // a recreated znode can have the same number
+			expected = int64(changed.Is.Zxid)
 		}
 	}
 }
 
+func exists(current *tiers.Revision) bool { return current.Number != config.Never && !current.Deleted }
+
 // check returns an error unless the condition holds for the current version of path.
 func (c condition) check(path string, current *tiers.Revision) error {
-	exists := current.Number != config.Never && !current.Deleted
-	if err := c.headers.Check("write", path, current.Number, exists); err != nil {
+	state := etag.State{Exists: exists(current), Mzxid: current.Zxid, Version: current.Number}
+	if err := c.headers.Check("write", path, state); err != nil {
 		return err
 	}
 	// The version comes first, because its error is more specific.
-	if c.seen != nil && *c.seen != current.Number && (*c.seen != config.Never || exists) {
+	if c.seen != nil && *c.seen != current.Number && (*c.seen != config.Never || state.Exists) {
 		return &config.ChangedError{Path: path, Seen: *c.seen, Is: *current}
 	}
-	if c.zxid != nil && (!exists || *c.zxid != current.Zxid) {
+	if c.zxid != nil && (!state.Exists || *c.zxid != current.Zxid) {
 		return &config.ChangedError{Path: path, Seen: current.Number, Is: *current}
 	}
 	return nil

@@ -114,7 +114,11 @@ func TestConditionalHeadersGuardWrites(t *testing.T) {
 		{"put put", "rollback?version=0", `If-Match: "1"`, 200},
 		{"put", "value?", `If-Match: "-2"`, 412},
 		{"", "value?", `If-Match: "-2"`, 412},
-		{"put", "value?", `If-None-Match: "-2"`, 412},
+		{"put", "value?", `If-Match: ""`, 400},
+		{"put", "value?", `If-None-Match: ""`, 400},
+		{"put", "value?", `If-None-Match:`, 400},
+		{"put put", "rollback?version=0", `If-Match:`, 400},
+		{"put put", "rollback?version=", "", 400},
 		{"put", "value?seen=-2", "", 400},
 		{"put", "value?version=-2", "", 400},
 		{"put put", "rollback?version=0&seen=-2", "", 400},
@@ -262,5 +266,91 @@ func TestChangedZxidDetectsRecreationDuringRequest(t *testing.T) {
 	w := f.send(http.MethodPut, fmt.Sprintf("value?seen=0&changed_zxid=%d", int64(v.Stat.Mzxid)), "")
 	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "recreated") {
 		t.Errorf("PUT = %d %s, want a conflict with the recreated value", w.Code, w.Body)
+	}
+}
+
+// readETag returns the ETag of valuePath.
+func (f *fixture) readETag() string { return f.send(http.MethodGet, "value?", "").Header().Get("ETag") }
+
+func TestETagMatchesOnlyTheValueThatWasRead(t *testing.T) {
+	for _, c := range []struct {
+		name, since, target, header string // ETAG stands for the tag
+		want                        int
+	}{
+		{"unchanged", "", "value?", "If-Match: ETAG", 200},
+		{"in a list", "", "value?", `If-Match: "7", ETAG`, 200},
+		{"weak", "", "value?", "If-Match: W/ETAG", 412},
+		{"with another version", "", "value?seen=7", "If-Match: ETAG", 409},
+		{"changed", "put", "value?", "If-Match: ETAG", 412},
+		{"deleted", "delete", "value?", "If-Match: ETAG", 412},
+		{"recreated", "delete put put", "value?", "If-Match: ETAG", 412},
+		{"excluded", "", "value?", "If-None-Match: ETAG", 412},
+		{"weakly excluded", "", "value?", "If-None-Match: W/ETAG", 412},
+		{"excluded and recreated", "delete put put", "value?", "If-None-Match: ETAG", 200},
+		{"rollback", "", "rollback?version=0", "If-Match: ETAG", 200},
+		{"rollback after a change", "put", "rollback?version=0", "If-Match: ETAG", 412},
+		{"rollback after a deletion", "delete", "rollback?version=0", "If-Match: ETAG", 412},
+	} {
+		for _, histories := range []int{0, 10} {
+			if histories == 0 && strings.HasPrefix(c.target, "rollback") {
+				continue
+			}
+			t.Run(fmt.Sprintf("%s, %d versions", c.name, histories), func(t *testing.T) {
+				f := newFixtureWith(t, memtier.Options{Histories: histories})
+				f.change("put put")
+				header := strings.ReplaceAll(c.header, "ETAG", f.readETag())
+				f.change(c.since)
+
+				before := f.tree.Zxid()
+				if w := f.send(http.MethodPut, c.target, header); w.Code != c.want {
+					t.Errorf("PUT with %s = %d %s, want %d", header, w.Code, w.Body, c.want)
+				}
+				if written := f.tree.Zxid() != before; written != (c.want == http.StatusOK) {
+					t.Errorf("written = %v, want a write only with status 200", written)
+				}
+			})
+		}
+	}
+}
+
+func TestETagDetectsRecreationDuringRequest(t *testing.T) {
+	other := newFixtureWith(t, memtier.Options{})
+	other.change("put")
+	header := "If-Match: " + other.readETag()
+	racing := statHook{other.tree, sync.OnceFunc(func() { other.change("delete put") })}
+	f := &fixture{t, other.tree, confighttp.New(confighttp.Config{Node: node{racing}})}
+	if w := f.send(http.MethodPut, "value?", header); w.Code != http.StatusPreconditionFailed {
+		t.Errorf("PUT = %d %s, want 412", w.Code, w.Body)
+	}
+}
+
+// writeHook is a tier that calls a function after each write.
+type writeHook struct {
+	tiers.Tier
+	after func()
+}
+
+func (h writeHook) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	defer h.after()
+	return h.Tier.Submit(ctx, txn)
+}
+
+func TestWriteReturnsItsOwnETag(t *testing.T) {
+	other := newFixture(t)
+	other.change("put")
+	var own string
+	racing := writeHook{other.tree, func() {
+		own = other.readETag()
+		other.change("put")
+	}}
+	f := &fixture{t, other.tree, confighttp.New(confighttp.Config{Node: node{racing}})}
+	if got := f.send(http.MethodPut, "value?", "").Header().Get("ETag"); got != own || got == other.readETag() {
+		t.Errorf("ETag of PUT = %s, want %s, which a later write has replaced", got, own)
+	}
+	if got := f.send(http.MethodGet, "value?version=1", "").Header().Get("ETag"); got != own {
+		t.Errorf("ETag of the written version = %s, want %s", got, own)
+	}
+	if w := f.send(http.MethodPut, "value?seen=0", ""); w.Header().Get("ETag") != "" {
+		t.Errorf("refused PUT = %d with the ETag %s, want none", w.Code, w.Header().Get("ETag"))
 	}
 }

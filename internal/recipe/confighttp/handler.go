@@ -41,7 +41,7 @@ const (
 
 // UnknownVersion is reported in place of a version number if the value's history cannot be read, as
 // at an agent that reaches no member. No conditional write accepts it.
-const UnknownVersion int64 = etag.Unknown
+const UnknownVersion int64 = -2
 
 // Config configures a [Handler]. Node is required.
 type Config struct {
@@ -190,9 +190,13 @@ func (h *Handler) versionParam(
 }
 
 // ServePut serves PUT /v1/config/value.
-func (h *Handler) ServePut(w http.ResponseWriter, r *http.Request) { jsonHandler(h.put)(w, r) }
+func (h *Handler) ServePut(w http.ResponseWriter, r *http.Request) {
+	written, err := h.put(w.Header(), r)
+	httpjson.Respond(w, written, err)
+}
 
-func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
+// put makes the write. If that succeeds, it sets the ETag in the response's header.
+func (h *Handler) put(header http.Header, r *http.Request) (any, error) {
 	path := httpinput.Param(r, "path")
 	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
@@ -205,7 +209,7 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cond.zxid, err = parseZxid(r); err != nil {
+	if cond.zxid, err = ParseChangedZxid(r); err != nil {
 		return nil, err
 	}
 
@@ -230,6 +234,8 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A later read could return the ETag of another client's write, which this one has not seen.
+	header.Set("ETag", etag.Of(stat.Mzxid))
 	return Written{Path: path, Version: NumberOf(ctx, h.cfg.Node, path, &stat)}, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
@@ -46,7 +47,9 @@ func (h *Handler) prepareValue(ctx context.Context, r *http.Request, path string
 		text, err := json.Marshal(v.metadata())
 		return encodedBody(append(text, '\n')), err
 	}
-	return v.jsonBody(ctx, v.metadata(), "\n")
+	b, err := v.jsonBody(ctx, v.metadata(), "\n")
+	b.header = http.Header{"Etag": {etag.Of(v.revision.Zxid)}}
+	return b, err
 }
 
 // openRequested returns the version that r selects.
