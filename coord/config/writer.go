@@ -58,7 +58,8 @@ func (w *writer) set(ctx context.Context, path string, data []byte, fresh bool) 
 	case !ok || failed.Op != tiers.OpCheckCzxid.String():
 	case errors.Is(err, tiers.ErrNoAuth): // the guard needs read permission, but the write does not
 		return w.do(ctx, steps.Set(path, data))
-	case err == error(failed): // errors of a whole transaction name its first operation
+	case err == error(failed): //nolint:errorlint // wrappers must not be dropped
+		// Errors of a whole transaction name its first operation.
 		err = &tiers.OpError{Op: tiers.OpSetData.String(), Path: path, Err: failed.Err}
 	}
 	return stat, err

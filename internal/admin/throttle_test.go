@@ -26,7 +26,7 @@ func TestEveryEndpointFollowsItsRateLimitPolicy(t *testing.T) {
 	if err := limits.Gate.Set([]traffic.Limit{{Client: "192.0.2.1", Rate: 0.001}}); err != nil {
 		t.Fatal(err)
 	}
-	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/tree", nil)) // uses up the burst
+	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/tree", nil)) // uses up the burst
 
 	for _, e := range admin.Endpoints() {
 		endpoint, w := e.Method+" "+e.Path, httptest.NewRecorder()

@@ -51,6 +51,7 @@ func TestEntriesDecodeAtLimits(t *testing.T) {
 // clearUnloggedFields removes the parts of a transaction that the log does not store.
 func clearUnloggedFields(txn *tiers.Txn) {
 	txn.Waits, txn.Waited, txn.Splittable, txn.Exclusive = false, false, false, false
+	txn.SessionGuard = false
 	for i := range txn.Ops {
 		op := &txn.Ops[i]
 		op.Expired = false
