@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin"
 	"github.com/strata-coord/strata/internal/admin/httpapi"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/certs"
@@ -93,7 +94,9 @@ func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		(*h).ServeHTTP(w, r)
 		return
 	}
-	httpjson.Error(w, fmt.Errorf("%w: the Strata server is not running", tiers.ErrUnavailable))
+	delivery.Serve(httpjson.Handler(func(http.ResponseWriter, *http.Request) error {
+		return fmt.Errorf("%w: the Strata server is not running", tiers.ErrUnavailable)
+	}), w, r)
 }
 
 // startAdmin creates the backends and starts the admin API, unless an earlier attempt to open the
@@ -149,7 +152,7 @@ func (s *Server) adminConfig() admin.Config {
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), UploadBytes: s.admin.waiting.uploadBytes,
-		TakePlace: s.admin.waiting.takePlace,
+		TakePlace: s.admin.waiting.takePlace, ResponseBytes: s.admin.waiting.responseBytes,
 
 		Services: &api.services, Configuration: &api.configuration,
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/turns"
 )
 
@@ -29,6 +30,9 @@ const (
 	acceptRetryDelay = 50 * time.Millisecond
 	// maxSlotWait is how long the listener waits for a slot before it closes new connections.
 	maxSlotWait = time.Second
+	// maxUnsent is how much of a response the kernel queues beyond what the client has room for. It
+	// exceeds delivery.SmallResponse, so that a response that keeps its slot does not block.
+	maxUnsent = 128 << 10
 )
 
 // adminListener accepts plain HTTP and, if it has certificates, TLS on the same port. The first
@@ -64,6 +68,9 @@ func newAdminListener(
 		slots: make(chan struct{}, maxConns),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
+	if err := netlisten.LimitUnsent(l, maxUnsent); err != nil {
+		log.Debug("failed to limit the send buffers of the admin listener", "err", err)
+	}
 	a.useTurns(turns.NewNode())
 	a.work.Go(a.run)
 	if config != nil {

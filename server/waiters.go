@@ -23,9 +23,14 @@ const (
 	waiterMemoryShare = 8
 	// maxUploadBytes is the budget for request bodies under a high memory limit, or none.
 	maxUploadBytes = 256 << 20
+	// defaultResponseBytes is the budget for large responses without a memory limit.
+	defaultResponseBytes = 1 << 30
+	// noMemoryLimit is waiters.maxBytes for the Go runtime's default limit.
+	noMemoryLimit = math.MaxInt64 / waiterMemoryShare
 )
 
-// waiters limits the HTTP requests that wait: long polls, event streams and lock requests.
+// waiters limits the HTTP requests that wait: long polls, event streams, lock requests, and large
+// responses, which wait for their clients.
 //
 // With its first such request, a connection takes a place here, and exchanges its slot in the admin
 // listener for a descriptor from the shared budget. The slots therefore remain for probes, renewals
@@ -60,7 +65,7 @@ func newWaiters(files uint64) *waiters {
 	w := &waiters{
 		descriptors:    semaphore.NewWeighted(int64(maxClientsFor(files))),
 		maxDescriptors: maxWaitingFor(files), minPlaces: adminConnectionsFor(files) / 2,
-		maxBytes: math.MaxInt64,
+		maxBytes: noMemoryLimit,
 	}
 	w.fitMemory(memlimit.Detect())
 	w.fitMemory(debug.SetMemoryLimit(-1)) // reads the runtime's limit, which --memory-limit sets
@@ -82,6 +87,17 @@ func (w *waiters) uploadBytes() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return min(w.maxBytes/2, maxUploadBytes)
+}
+
+// responseBytes returns the budget for large responses, which get the same share of the memory
+// limit as waiters.
+func (w *waiters) responseBytes() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.maxBytes == noMemoryLimit {
+		return defaultResponseBytes
+	}
+	return w.maxBytes
 }
 
 // acquire takes a place for r, or fails immediately.
@@ -113,7 +129,7 @@ func (w *waiters) acquire(r *http.Request) (*place, error) {
 
 // refuse returns the error for a request without a place. The caller must hold w.mu.
 func (w *waiters) refuse(remedy string) error {
-	return fmt.Errorf("this server has reached its limit of %d long polls, streams and lock requests: use another member, run an agent on each host, or %s",
+	return fmt.Errorf("this server has reached its limit of %d long polls, streams, lock requests and large responses: use another member, run an agent on each host, or %s",
 		w.count, remedy)
 }
 

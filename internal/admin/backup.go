@@ -4,24 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/audit"
 	"github.com/strata-coord/strata/internal/logqueue"
 )
 
-// A client must read each chunk of a backup within a timeout, because a stalled download can block
-// the member's own snapshots.
-const (
-	backupChunkTimeout = 8 * time.Second
-	backupChunkSize    = 32 << 10
-)
+// maxBackupPause is shorter than delivery.MaxPause, because a blocked write of a backup delays the
+// member's own snapshots.
+const maxBackupPause = 8 * time.Second
 
 // backupEndpoint returns next, unless backups are disabled.
 func (h *handler) backupEndpoint(next http.HandlerFunc) http.HandlerFunc {
@@ -55,7 +52,8 @@ func (h *handler) disabled(reason string) http.HandlerFunc {
 // quorum. An error before the first byte yields an error status; a later error aborts the
 // connection.
 func (h *handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
-	out := &backupStream{w: w, control: http.NewResponseController(w)}
+	out, writer := &backupStream{w: w}, delivery.WriterOf(w)
+	writer.SetMaxPause(maxBackupPause)
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
 	log := h.cfg.Logger.With("who", httpapi.CallerOf(r).Name, "from", r.RemoteAddr)
@@ -79,12 +77,7 @@ func (h *handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	default:
 		h.cfg.Logger.Warn("backup download failed before completion",
 			"to", r.RemoteAddr, "err", err)
-		// An expired deadline keeps the server from terminating the response normally, so the
-		// client can detect that the backup is truncated.
-		if err := out.control.SetWriteDeadline(time.Unix(1, 0)); err != nil {
-			h.cfg.Logger.Debug("failed to abort the connection of an incomplete backup download",
-				"err", err)
-		}
+		writer.Abort()
 	}
 }
 
@@ -95,37 +88,22 @@ func (h *handler) backupStored(w http.ResponseWriter, _ *http.Request) {
 	httpjson.Text(w, http.StatusOK, "recorded")
 }
 
-// backupStream writes a backup to an HTTP response, with a separate deadline for each chunk.
+// backupStream writes a backup to an HTTP response, whose headers it sets with the first write.
 type backupStream struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	begun   bool
-	sent    int64
+	w     http.ResponseWriter
+	begun bool
+	sent  int64
 }
 
-func (s *backupStream) Write(b []byte) (n int, err error) {
-	for piece := range slices.Chunk(b, backupChunkSize) {
-		m, err := s.writeChunk(piece)
-		s.sent += int64(m)
-		n += m
-		if err != nil {
-			return n, err
-		}
-	}
-	return n, nil
-}
-
-func (s *backupStream) writeChunk(b []byte) (int, error) {
+func (s *backupStream) Write(b []byte) (int, error) {
 	if !s.begun {
 		s.begun = true
 		s.w.Header().Set("Content-Type", "application/octet-stream")
 		s.w.Header().Set("Cache-Control", "no-store")
 	}
-	if err := s.control.SetWriteDeadline(time.Now().Add(backupChunkTimeout)); err != nil &&
-		!errors.Is(err, http.ErrNotSupported) {
-		return 0, err
-	}
-	return s.w.Write(b)
+	n, err := s.w.Write(b)
+	s.sent += int64(n)
+	return n, err
 }
 
 // Restored is the response of POST /v1/restore. Fields may be added.

@@ -16,8 +16,6 @@ const (
 	// maxPause is the longest that a client may pause while sending a request body. The whole body
 	// may take any time.
 	maxPause = 30 * time.Second
-	// maxDrain is how long net/http may wait for the rest of a body that the handler has not read.
-	maxDrain = 250 * time.Millisecond
 
 	// smallBody is the size up to which a body never waits for memory. It covers registrations and
 	// the values of locks.
@@ -68,9 +66,8 @@ type body struct {
 	waited   time.Duration // for memory
 	received int64
 	size     int64 // the bytes in memory
-	complete bool
-	surplus  bool // the current Read is beyond maxReading, and ends at slowAt
-	ended    bool // Read returns errUploadsFull
+	surplus  bool  // the current Read is beyond maxReading, and ends at slowAt
+	ended    bool  // Read returns errUploadsFull
 }
 
 // limit is middleware that applies the limits to request bodies, once a handler reads them.
@@ -78,7 +75,7 @@ func (u *uploads) limit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != nil && r.Body != http.NoBody {
 			b := &body{ReadCloser: r.Body, uploads: u, request: r, control: http.NewResponseController(w)}
-			// Set a deadline now, because net/http drains any unread body before it responds.
+			// Set a deadline now, because net/http drains an unread body before a large response.
 			b.setDeadline(time.Now().Add(maxPause))
 			r.Body = b
 			defer b.finish()
@@ -129,7 +126,6 @@ func (b *body) Read(p []byte) (n int, err error) {
 		u.bytes += int64(n)
 	}
 	if errors.Is(err, io.EOF) {
-		b.complete = true
 		b.setDeadline(time.Time{}) // the deadline applies only to the body
 	}
 	return n, err
@@ -216,9 +212,6 @@ func (b *body) finish() {
 	u.bytes -= b.size
 	if u.overdrawn == b {
 		u.overdrawn = nil
-	}
-	if !b.complete && !b.ended {
-		b.setDeadline(time.Now().Add(maxDrain))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/admin/httpapi"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
@@ -24,11 +25,14 @@ func (h *handler) route(rows []row) (http.Handler, error) {
 		}
 		mux.HandleFunc(e.pattern, func(w http.ResponseWriter, r *http.Request) { h.serve(&e, w, r) })
 	}
-	// The limits on bodies enclose the mux, because they must also apply to its redirects. They
-	// thus see the end of every request, including each one that is refused before its body is
-	// read.
+	// The limits on bodies and the writer enclose the mux, because they must also apply to its
+	// redirects. The writer is outermost, so that it discards an unread body after the request has
+	// returned its slot and its memory.
 	bodies := &uploads{maxBytes: h.cfg.UploadBytes, maxReading: h.cfg.Connections * 3 / 8}
-	return bodies.limit(mux), nil
+	limited := bodies.limit(mux)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		delivery.Serve(limited, w, r)
+	}), nil
 }
 
 // serve applies the rules of e to a request, and then calls the row's handler. A step that refuses
@@ -39,14 +43,16 @@ func (h *handler) serve(e *row, w http.ResponseWriter, r *http.Request) {
 	// Thousands of applications may wait at a time, so they take a waiter's place instead of a
 	// slot.
 	isWaiter := (kind == waiting || kind == stream) && e.rate != operator
+	held := &response{h: h, account: account{out: delivery.WriterOf(w)}}
+	defer held.close()
 
 	// 1. Limit the requests that can block on a stalled member, so that connections remain for
 	// probes.
-	if kind != probe && !isWaiter {
-		if !h.takeSlot(w) {
-			return
-		}
-		defer func() { <-h.slots }()
+	if kind != probe && !isWaiter && !held.takeSlot() {
+		w.Header().Set("Retry-After", "10")
+		httpjson.Text(w, http.StatusServiceUnavailable,
+			fmt.Sprintf("too many admin requests in flight (%d): run \"strata status\" to check whether this server is stalled", cap(h.slots)))
+		return
 	}
 
 	// 2. Authorize the caller. The audit record begins first, so that it includes a denial.
@@ -92,28 +98,14 @@ func (h *handler) serve(e *row, w http.ResponseWriter, r *http.Request) {
 		w, r = x, x.Request
 	}
 
-	// 5. Limit the waiters. This comes last, so that a refused request takes no place.
+	// 5. Limit the waiters. This is the last check, so that a refused request takes no place.
 	if isWaiter {
-		release, err := h.cfg.TakePlace(w, r)
-		if err != nil {
+		if err := held.takePlace(w, r); err != nil {
 			httpjson.Error(w, err)
 			return
 		}
-		defer release()
 	}
 
-	e.serve(w, r)
-}
-
-// takeSlot takes one of h.slots. If none is free, it refuses the request and returns false.
-func (h *handler) takeSlot(w http.ResponseWriter) bool {
-	select {
-	case h.slots <- struct{}{}:
-		return true
-	default:
-		w.Header().Set("Retry-After", "10")
-		httpjson.Text(w, http.StatusServiceUnavailable,
-			fmt.Sprintf("too many admin requests in flight (%d): run \"strata status\" to check whether this server is stalled", cap(h.slots)))
-		return false
-	}
+	// 6. Call the handler, and limit its response if that turns out to be large.
+	held.run(e, kind, w, r)
 }

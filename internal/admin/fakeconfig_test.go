@@ -73,14 +73,15 @@ func withFakes(cfg Config) Config {
 		Members:  func(context.Context) ([]MemberStatus, error) { return nil, ErrAgent },
 		Overview: func(context.Context) (Overview, error) { return Overview{}, ErrAgent },
 
-		Services:    new(httpapi.Services),
-		Limits:      NewLimits(0),
-		TakePlace:   func(http.ResponseWriter, *http.Request) (func(), error) { return func() {}, nil },
-		Connections: 1024,
-		UploadBytes: func() int64 { return math.MaxInt64 },
-		Access:      &Access{Strangers: Changes, Loopback: "all"},
-		Log:         new(Log),
-		Logger:      slog.New(slog.DiscardHandler),
+		Services:      new(httpapi.Services),
+		Limits:        NewLimits(0),
+		TakePlace:     func(http.ResponseWriter, *http.Request) (func(), error) { return func() {}, nil },
+		Connections:   1024,
+		UploadBytes:   func() int64 { return math.MaxInt64 },
+		ResponseBytes: func() int64 { return math.MaxInt64 },
+		Access:        &Access{Strangers: Changes, Loopback: "all"},
+		Log:           new(Log),
+		Logger:        slog.New(slog.DiscardHandler),
 	})
 	for field, value := range reflect.ValueOf(&cfg).Elem().Fields() {
 		if value.IsZero() {

@@ -34,12 +34,14 @@ type Config struct {
 	// Connections is the HTTP server's connection limit. The handler reserves an eighth of it for
 	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug.
 	Connections int
-	// TakePlace admits an application's long poll, stream or lock request, which does not count
-	// against Connections. It may set headers of w. The handler calls release when the request
-	// ends.
+	// TakePlace admits an application's long poll, stream or lock request, or a large response,
+	// which then does not count against Connections. It may set headers of w. The handler calls
+	// release when the request ends.
 	TakePlace func(w http.ResponseWriter, r *http.Request) (release func(), err error)
 	// UploadBytes returns the memory budget for request bodies; see uploads.
 	UploadBytes func() int64
+	// ResponseBytes returns the memory budget for large responses; see responseBudget.
+	ResponseBytes func() int64
 	// Traffic returns the counters of the ZooKeeper listener.
 	Traffic func() Traffic
 	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
@@ -115,12 +117,21 @@ type handler struct {
 	denials denialLimiter
 	users   userMonitor
 	slots   chan struct{} // semaphore for the requests that can block on a stalled member
+
+	placeless chan struct{} // semaphore for the large responses that keep their slots
+	responses responseBudget
 }
 
 func newHandler(cfg Config) (h *handler, err error) {
 	h = &handler{
 		cfg: cfg, monitor: newMonitor(&cfg), users: userMonitor{access: cfg.Access},
 		slots: make(chan struct{}, cfg.Connections-(cfg.Connections+7)/8),
+
+		placeless: make(chan struct{}, cfg.Connections/4),
+		responses: responseBudget{
+			maxBytes: cfg.ResponseBytes,
+			buffers:  make(map[bufferID]*buffer), accounts: make(map[*account]struct{}),
+		},
 	}
 	h.metrics, err = newMetricsHandler(h.monitor)
 	return h, err

@@ -79,7 +79,6 @@ func (g *gatedWriter) watchStream(r *http.Request) (_ *http.Request, stop func()
 				return
 			}
 		}
-		// Without support for deadlines, a blocked write ends when the client disconnects.
 		control := http.NewResponseController(g.ResponseWriter)
 		_ = control.SetWriteDeadline(time.Now().Add(closeTimeout))
 		cancel(errRevoked)
@@ -131,7 +130,7 @@ func (g *gatedWriter) FlushError() error {
 }
 
 // Unwrap gives http.ResponseController access to the underlying writer. After a refusal it returns
-// nil, so that the handler cannot abort the response or extend its deadline.
+// nil, so that the handler cannot abort the response that carries the refusal.
 func (g *gatedWriter) Unwrap() http.ResponseWriter {
 	g.mu.Lock()
 	defer g.mu.Unlock()

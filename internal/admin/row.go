@@ -38,6 +38,14 @@ func (e *row) check() error {
 	return nil
 }
 
+// isRepeatableRead reports whether the response to r, a request of the given kind, may be dropped
+// for the lack of resources. Probes and backups must work under overload, and a late read would
+// repeat its observation.
+func (e *row) isRepeatableRead(r *http.Request, kind kind) bool {
+	return r.Method == http.MethodGet && e.audit == unaudited && e.access != backUp &&
+		kind != probe && kind != late
+}
+
 // kind describes how long a request lasts. That decides which limit it counts against, and whether
 // it is authorized again.
 type kind int

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
@@ -29,24 +30,27 @@ const (
 type uploadServer struct {
 	t       *testing.T
 	uploads *uploads
-	conns   chan net.Conn
+	conns   pipeListener
 	clients sync.WaitGroup
 	peak    atomic.Int64 // of uploads.bytes
 }
 
-func (s *uploadServer) Accept() (net.Conn, error) {
-	if c := <-s.conns; c != nil {
+// pipeListener accepts the connections that it receives, until it is closed as a channel.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if c := <-l; c != nil {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
-func (s *uploadServer) Close() error   { return nil }
-func (s *uploadServer) Addr() net.Addr { return new(net.TCPAddr) }
+func (pipeListener) Close() error   { return nil }
+func (pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
 
 func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
 	u := &uploads{maxBytes: func() int64 { return testBudget }, maxReading: testReading}
 	s := &uploadServer{t: t, uploads: u, conns: make(chan net.Conn)}
-	web := &http.Server{Handler: u.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	limited := u.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/refused" {
 			w.WriteHeader(http.StatusForbidden)
 			return
@@ -66,8 +70,11 @@ func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
 		if err := r.Context().Err(); err != nil {
 			httpjson.Error(w, err)
 		}
-	}))}
-	go web.Serve(s)
+	}))
+	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		delivery.Serve(limited, w, r)
+	})}
+	go web.Serve(s.conns)
 	t.Cleanup(func() {
 		s.clients.Wait()
 		time.Sleep(writeTime + time.Second) // net/http lingers before it closes a connection
@@ -211,7 +218,7 @@ func TestLongestStalledUploadYieldsItsConnection(t *testing.T) {
 
 func TestUnreadBodyDoesNotDelayRefusal(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		newUploadServer(t, 0).upload("/refused", 1000, zeros(1))(http.StatusForbidden, maxDrain)
+		newUploadServer(t, 0).upload("/refused", 1000, zeros(1))(http.StatusForbidden, delivery.MaxDiscard)
 	})
 }
 
@@ -274,7 +281,7 @@ func TestFloodOfStalledBodiesYieldsConnections(t *testing.T) {
 		for _, expect := range stalled[1 : testReading+1] {
 			expect(http.StatusServiceUnavailable, slowUpload)
 		}
-		stalled[testReading+1](http.StatusBadRequest, maxPause+maxDrain)
+		stalled[testReading+1](http.StatusBadRequest, maxPause+delivery.MaxDiscard)
 	})
 }
 

@@ -5,37 +5,16 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
-// send writes a body of any size, and gives up on a client that stops reading.
+// send writes a complete response.
 func send(w http.ResponseWriter, kind string, body []byte) {
 	httpjson.SetHeaders(w, kind)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_ = write(w, body) // an error means that the client disconnected
-}
-
-// chunk is the number of response bytes that a client must read within one write timeout
-// (maxPause).
-const chunk = 256 << 10
-
-// write sends and flushes part of a response. It fails if the client stops reading.
-func write(w http.ResponseWriter, part []byte) error {
-	control := http.NewResponseController(w)
-	// If the ResponseWriter does not support deadlines, the server's own timeouts apply.
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
-	for len(part) > 0 {
-		_ = control.SetWriteDeadline(time.Now().Add(maxPause))
-		n, err := w.Write(part[:min(len(part), chunk)])
-		if err != nil {
-			return err
-		}
-		part = part[n:]
-	}
-	return control.Flush()
+	_, _ = w.Write(body) // an error means that the client disconnected or stopped reading
 }
 
 // encode returns v as one line of JSON.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
@@ -54,8 +55,7 @@ const (
 	maxServices = 4096
 	// requestTimeout is how long a request waits for the cluster.
 	requestTimeout = 5 * time.Second
-	// maxPause is how long a client may take to send a request body or to read a chunk of a
-	// response.
+	// maxPause is how long a client may take to send a request body.
 	maxPause = 15 * time.Second
 )
 
@@ -155,8 +155,9 @@ func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 		": use "+strings.Join(methods, ", ")+" (see /v1/openapi.yaml)")
 }
 
-// ServeHTTP implements http.Handler.
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
+// ServeHTTP implements http.Handler. It ends a response if a write to the client blocks for 30
+// seconds.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { delivery.Serve(h.mux, w, r) }
 
 // Close ends long polls and streams, and rejects later requests. Instances that were registered
 // through the Handler remain for 30 seconds, so that their clients can renew them at another

@@ -136,7 +136,7 @@ func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, v servicejs
 		case <-beat.C:
 			part = []byte(":\n\n") // an SSE comment, which clients ignore
 		}
-		if write(w, part) != nil {
+		if _, err := w.Write(part); err != nil || http.NewResponseController(w).Flush() != nil {
 			return
 		}
 	}

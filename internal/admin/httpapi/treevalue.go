@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/recipe/large"
@@ -51,8 +52,10 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 		return err
 	}
 	size, chunked := large.Size(q.Path, v.Data)
+	memory := delivery.Memory{Own: large.CopyMemory}
 	if !chunked {
-		size = int64(len(v.Data))
+		size, memory = int64(len(v.Data)), delivery.Memory{}
+		memory.Add(v.Data)
 	}
 
 	header := http.Header{}
@@ -60,7 +63,7 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 	header.Set("ETag", etag.Of(v.Stat.Mzxid))
 	header.Set("Strata-Changed-Zxid", v.Stat.Mzxid.String())
 	return httpjson.Stream(w, r, httpjson.Body{
-		ContentType: "application/octet-stream", Size: size, Header: header,
+		ContentType: "application/octet-stream", Size: size, Header: header, Memory: memory,
 		Write: func(body io.Writer) error {
 			return large.Copy(r.Context(), t.Tier(), q.Path, v.Data, body, nil, 0)
 		},

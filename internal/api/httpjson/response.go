@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -58,7 +59,13 @@ func Text(w http.ResponseWriter, status int, text string) {
 
 // Send sends an encoded body.
 func Send(w http.ResponseWriter, status int, contentType string, body []byte) {
-	w.Header().Del("Content-Length") // may describe a body that the handler has abandoned
+	// A length completes a refusal before its request's body has been discarded, and reveals the
+	// truncation of a large response.
+	if status >= http.StatusBadRequest || len(body) > delivery.SmallResponse {
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	} else {
+		w.Header().Del("Content-Length") // may describe a body that the handler has abandoned
+	}
 	SetHeaders(w, contentType)
 	w.WriteHeader(status)
 	_, _ = w.Write(body)
@@ -66,10 +73,10 @@ func Send(w http.ResponseWriter, status int, contentType string, body []byte) {
 
 // SetHeaders sets the standard response headers, for handlers that stream the body themselves.
 func SetHeaders(w http.ResponseWriter, contentType string) {
-	header := w.Header()
-	header.Set("Content-Type", contentType)
-	header.Set("Cache-Control", "no-store")
-	header.Set("X-Content-Type-Options", "nosniff")
+	header, values := w.Header(), []string{contentType, "no-store", "nosniff"} // one allocation
+	header["Content-Type"] = values[0:1:1]
+	header["Cache-Control"] = values[1:2:2]
+	header["X-Content-Type-Options"] = values[2:3:3]
 }
 
 // Respond sends err with [Error] or, if that is nil, v with [Write].

@@ -74,6 +74,19 @@ func Parse(r *http.Request) (Options, error) {
 	return o, nil
 }
 
+// WithoutWait returns a request that repeats r after its wait has ended. A long poll remains one,
+// because a plain read could return an older state.
+func WithoutWait(r *http.Request) *http.Request {
+	if !Requested(r) {
+		return r
+	}
+	query := r.URL.Query()
+	query.Set("wait", "1ms")
+	r = r.Clone(r.Context())
+	r.URL.RawQuery = query.Encode()
+	return r
+}
+
 // Limit is a semaphore for long polls and event streams, each of which occupies a connection.
 type Limit chan struct{}
 

@@ -90,7 +90,7 @@ func (v *storedVersion) jsonBody(ctx context.Context, metadata any, end string) 
 	prefix := fmt.Appendf(fields[:len(fields)-len("}")], `,%q:"`, field)
 	suffix := `"}` + end
 	return body{
-		size: int64(len(prefix)+len(suffix)) + int64(size),
+		size: int64(len(prefix)+len(suffix)) + int64(size), memory: v.memory(),
 		write: func(ctx context.Context, w io.Writer) error {
 			out := &prefixWriter{w: w, prefix: prefix}
 			if err := encode(ctx, out); err != nil {

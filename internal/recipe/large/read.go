@@ -17,6 +17,9 @@ import (
 // readBatchSize is the number of chunks fetched concurrently, about 300 KiB in total.
 const readBatchSize = 8
 
+// CopyMemory is the approximate memory in bytes with which [Copy] streams a value in chunks.
+const CopyMemory = 512 << 10
+
 // ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
 // during the read. Read the znode again. If its raw data has not changed, the value is lost.
 var ErrGone = ctxerr.NewResult("the large value's chunks were deleted, probably because it was replaced during the read")
