@@ -35,7 +35,7 @@ type Entry struct {
 	Key string
 	// Value has the line of the key. Its scalars keep their text, so that 0640 and 007 mean what
 	// their setting defines: only true and false are of kind Bool, and none is a Number. If Err is
-	// set, the value is Null.
+	// set, the value is Null, and has the line of the fault.
 	Value *Node
 	// Document is the index of the entry's document in the file.
 	Document int
@@ -86,7 +86,7 @@ func ParseEntries(data []byte) (entries []Entry, err error) {
 		for pair := range slices.Chunk(root.Content, 2) {
 			key, value, err := r.readPair(pair)
 			if err != nil {
-				value = &Node{Line: pair[0].Line}
+				value = &Node{Line: r.line}
 			}
 			entries = append(entries, Entry{key, value, i, marksOf(pair[1]), err})
 		}
@@ -154,6 +154,7 @@ func marksOf(y *yaml.Node) (marks []string) {
 type entryReader struct {
 	aliasDepth int // the number of aliases that are being expanded
 	aliased    int // the number of values that aliases have stood for
+	line       int // of the latest key or value outside an alias
 }
 
 func (r *entryReader) readPair(pair []*yaml.Node) (string, *Node, error) {
@@ -176,6 +177,9 @@ func (r *entryReader) readPair(pair []*yaml.Node) (string, *Node, error) {
 
 func (r *entryReader) read(y *yaml.Node) (*Node, error) {
 	n := &Node{Line: y.Line}
+	if r.aliasDepth == 0 {
+		r.line = y.Line
+	}
 	if y.Kind == yaml.AliasNode {
 		y = y.Alias
 		r.aliasDepth++

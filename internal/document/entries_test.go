@@ -173,6 +173,15 @@ func TestMalformedAnchorIsMarkedAsAnchor(t *testing.T) {
 	}
 }
 
+func TestFaultyEntryHasLineOfFault(t *testing.T) {
+	for _, fault := range []string{"b: ! test -f x", "b: *z", "<<: {}", "b: &x"} {
+		entries, err := ParseEntries([]byte("services:\n  - a: 1\n  - a: 2\n    " + fault + "\n  - a: 3\n"))
+		if err != nil || entries[0].Err == nil || entries[0].Value.Line != 4 {
+			t.Errorf("ParseEntries with %q = %+v, %v; want a faulty entry in line 4", fault, entries, err)
+		}
+	}
+}
+
 func TestEntryValueHasLineOfKeyAndKind(t *testing.T) {
 	n := lastEntry(t, "j: 1\nk:\n  - true\n  - 'true'\n  - True\n  - 1\n  - ~\n  - [a]").Value
 	var kinds []Kind

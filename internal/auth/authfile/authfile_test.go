@@ -32,7 +32,8 @@ func TestPasswordFileIsParsedWithoutLeakingPasswords(t *testing.T) {
 		"bob:hunter2@x: y\n": "line 1", "bob:hunter2: [x]\n": "line 1",
 		"bob:hunter2: x\nbob:hunter2: y\n": "same name",
 		"'': hunter2\n":                    "must not be empty",
-		"bob: hunter2\n  x: y\n":           "", "bob:hunter2:\n": "no password",
+		"a: x\n\ufeffbob: hunter2\n":       "byte order mark", "\u00a0bob: hunter2\n": "space at one end",
+		"bob: hunter2\n  x: y\n": "", "bob:hunter2:\n": "no password",
 	} {
 		if _, err := read(text); err == nil || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "hunter2") {

@@ -33,6 +33,8 @@ func parseLogin(user string, value *document.Node) ([]login, error) {
 		return nil, errors.New("the user has no password")
 	case user == "" || strings.ContainsAny(user, "/@"):
 		return nil, errors.New("a user name must not be empty or contain a slash or an at sign")
+	case strings.TrimSpace(user) != user || strings.Contains(user, "\ufeff"):
+		return nil, errors.New("the user name has a space at one end, or an invisible byte order mark: retype it")
 	case strings.ContainsAny(user+password, "\x00\ufffd"): // the parser replaces invalid bytes
 		return nil, errors.New("the entry is not valid UTF-8: save the file as UTF-8")
 	}

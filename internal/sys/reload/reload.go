@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/text/textfile"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 	reloadTimeout = 10 * time.Second
 	// emptyDelay is how long a file that has become empty must stay so before it is loaded.
 	emptyDelay = 3 * time.Second
+	// maxEmptySize is the size up to which a file with only comments counts as empty.
+	maxEmptySize = 64 << 10
 
 	// minRetryDelay and maxRetryDelay bound the time until invalid files are loaded again.
 	minRetryDelay, maxRetryDelay = 2 * time.Second, time.Minute
@@ -36,8 +40,9 @@ const (
 // a certificate becomes valid, or chown makes a file readable. Each cause is logged once per
 // version of the files.
 //
-// "COMMAND > FILE" empties the file until the command has written it, and an empty file can be
-// valid: it removes all users. Only Reload therefore loads such a file before emptyDelay is over.
+// "COMMAND > FILE" leaves the file empty, or with only a header, until the command has written it.
+// Such a file can be valid: it removes all users. Only Reload therefore loads it before emptyDelay
+// is over.
 //
 // Handshakes call Get, and files can be on a network or FUSE file system that hangs. A check
 // therefore runs in its own goroutine, which its callers join unless it hangs. They use the
@@ -89,8 +94,16 @@ type stamp struct {
 // isPipe reports whether the file can be read only once.
 func (s stamp) isPipe() bool { return s.info != nil && s.info.Mode()&os.ModeNamedPipe != 0 }
 
-func (s stamp) isEmpty() bool {
-	return s.info != nil && s.info.Mode().IsRegular() && s.info.Size() == 0
+// isEmpty reports whether the file, whose name is given, has only blank lines and comments.
+func (s stamp) isEmpty(name string) bool {
+	if s.info == nil || !s.info.Mode().IsRegular() || s.info.Size() > maxEmptySize {
+		return false
+	}
+	text, err := os.ReadFile(name)
+	if err == nil {
+		text, err = textfile.Normalize(text)
+	}
+	return err == nil && textfile.IsBlank(text)
 }
 
 func (s stamp) equal(o stamp) bool {
@@ -236,7 +249,7 @@ func (v *Value[T]) check(forced bool) {
 // than emptyDelay ago.
 func (v *Value[T]) isJustEmptied(stamps []stamp, now time.Time) bool {
 	for i, s := range stamps {
-		if !s.isEmpty() || v.stamps[i].isEmpty() {
+		if s.equal(v.stamps[i]) || !s.isEmpty(v.files[i]) {
 			continue
 		}
 		if !s.equal(v.emptied) {

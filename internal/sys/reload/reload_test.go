@@ -234,6 +234,9 @@ func TestEmptiedFileIsLoadedOnceItHasStayedEmpty(t *testing.T) {
 		"stays empty": {0, []step{
 			{"", time.Second, "old"}, {"-", time.Second, "old"}, {"-", time.Second, ""},
 		}},
+		"only a header": {0, []step{
+			{"\ufeff# generated\r\n\r\n", delay - time.Second, "old"}, {"new", time.Second, "new"},
+		}},
 		"emptied again":       {0, []step{{"", time.Second, "old"}, {"", delay - time.Second, "old"}}},
 		"first check is late": {0, []step{{"", time.Minute, ""}}},
 		"clock is ahead":      {time.Hour, []step{{"", time.Second, "old"}, {"-", delay, ""}}},

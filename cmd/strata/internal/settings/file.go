@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -187,6 +188,10 @@ func setFromFile(key string, value *document.Node, flags *pflag.FlagSet) error {
 	}
 	if !value.IsScalar() {
 		return fmt.Errorf("setting %s: want one value, found a list", key)
+	}
+	// A flag reads 0100 as an octal number, but YAML as a decimal one.
+	if n, err := strconv.Atoi(values[0]); err == nil && flag.Value.Type() == "int" {
+		values[0] = strconv.Itoa(n)
 	}
 	if err := setFlag(flag, values[0]); err != nil {
 		return fmt.Errorf("%s: %w", key, err)

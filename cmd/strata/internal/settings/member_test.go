@@ -240,3 +240,10 @@ func TestPrintRoutesShowsMaxStaleness(t *testing.T) {
 		t.Errorf("PrintRoutes() = %s, want / and /config with its staleness", b.String())
 	}
 }
+
+func TestNumberWithLeadingZeroIsDecimalInFile(t *testing.T) {
+	s, _, err := parse(t, "max-agents: 0100\n", "--data-dir", t.TempDir())
+	if err != nil || s.maxAgents != 100 {
+		t.Errorf("max-agents = %d, %v; want 100", s.maxAgents, err)
+	}
+}
