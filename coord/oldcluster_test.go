@@ -150,6 +150,32 @@ func TestRestartAboveOldestLevelDoesNotWaitForSavedMembers(t *testing.T) {
 	})
 }
 
+func TestSilentAddressBarelyDelaysStart(t *testing.T) {
+	t.Parallel()
+	const limit = 500 * time.Millisecond
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		atLevel7 := &membership.Release{Version: "0.12.0", Newest: 7, Oldest: 7}
+		first := Config{Name: "a", Dir: t.TempDir(), releaseOverride: atLevel7}
+		a := w.open(first, "10.0.0.1")
+		ready(t, a, w.start("b", "10.0.0.2", t.TempDir(), 0, "10.0.0.1"),
+			w.start("c", "10.0.0.3", t.TempDir(), 0, "10.0.0.1"))
+		time.Sleep(time.Minute) // until the members have saved each other's addresses
+		failOnError(t, a.Close())
+		w.net.Partition([]string{"10.0.0.1", "10.0.0.4"}, []string{"10.0.0.3"})
+
+		instance := Config{
+			Role: Auto, Dir: t.TempDir(), BootstrapExpect: 3, Join: []string{"10.0.0.2:7400", "10.0.0.3:7400"},
+		}
+		for ip, cfg := range map[string]Config{"10.0.0.1": first, "10.0.0.4": instance} {
+			start := time.Now()
+			w.open(cfg, ip)
+			if took := time.Since(start); took > limit {
+				t.Errorf("Open at %s took %v, want at most %v", ip, took, limit)
+			}
+		}
+	})
+}
+
 func TestInstanceWithoutVoteDoesNotJoinOldFleet(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

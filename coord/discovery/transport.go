@@ -68,7 +68,7 @@ type Transport struct {
 	// Base sends the requests to the chosen instances. If it is nil, the Watcher uses a clone of
 	// http.DefaultTransport that keeps more idle connections. It uses http.DefaultTransport itself
 	// while half of the process's file descriptors are in use, or if the application has changed
-	// that transport's type, MaxIdleConns or Protocols.
+	// that transport's type, MaxIdleConns, MaxConnsPerHost or Protocols.
 	//
 	// Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper

@@ -126,7 +126,7 @@ func (p *Pools) checkDescriptors() {
 // http.DefaultTransport, except in these cases:
 //
 //   - Descriptors are scarce.
-//   - The application has changed that transport's type or MaxIdleConns.
+//   - The application has changed that transport's type, MaxIdleConns or MaxConnsPerHost.
 //   - It has set Protocols, as http2.ConfigureTransports does, whose settings a copy would lack.
 //   - The scheme is one that RegisterProtocol has added, which a copy would also lack.
 func (p *Pools) defaultTransport(scheme string) http.RoundTripper {
@@ -134,7 +134,7 @@ func (p *Pools) defaultTransport(scheme string) http.RoundTripper {
 		return http.DefaultTransport
 	}
 	base, ok := http.DefaultTransport.(*http.Transport)
-	if ok && base.MaxIdleConns == standardMaxIdle && base.Protocols == nil {
+	if ok && base.MaxIdleConns == standardMaxIdle && base.MaxConnsPerHost == 0 && base.Protocols == nil {
 		if t, err := p.transportFor(base, ""); err == nil {
 			return t
 		}

@@ -118,8 +118,9 @@ func TestSmallServicesThatExceedDefaultTransportTogetherKeepConnections(t *testi
 
 func TestApplicationKeepsItsLimitOnIdleConnections(t *testing.T) {
 	for name, configure := range map[string]func(*http.Transport) (base http.RoundTripper){
-		"explicit base": func(t *http.Transport) http.RoundTripper { return t },
-		"edited limit":  func(t *http.Transport) http.RoundTripper { t.MaxIdleConns = 101; return nil },
+		"explicit base":    func(t *http.Transport) http.RoundTripper { return t },
+		"edited limit":     func(t *http.Transport) http.RoundTripper { t.MaxIdleConns = 101; return nil },
+		"connection limit": func(t *http.Transport) http.RoundTripper { t.MaxConnsPerHost = 4; return nil },
 		"wrapper": func(t *http.Transport) http.RoundTripper {
 			http.DefaultTransport = transportFunc(t.RoundTrip)
 			return nil

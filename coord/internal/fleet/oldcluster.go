@@ -21,10 +21,7 @@ func (i *Instance) checkReleases(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseCheckTimeout)
 	defer cancel()
 	state := i.dir.State()
-	addrs := sampleAddresses(i.seeds.resolve(ctx).addrs, maxMembers)
-	if !state.Votes { // otherwise the instance's member greets the saved addresses
-		addrs = sortedUnion(addrs, state.Members)
-	}
+	addrs := sortedUnion(sampleAddresses(i.seeds.resolve(ctx).addrs, maxMembers), state.Members)
 	if err := membership.CheckMembers(ctx, i.dialer, i.name, state.Cluster, addrs); err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}

@@ -53,7 +53,11 @@ func (g *Greeter) greetAtStart(ctx context.Context, me Greeting) (map[string]Gre
 	}
 	saved := slices.DeleteFunc(eventual.SavedAddresses(filepath.Join(dir.Path(), "eventual")),
 		func(addr string) bool { return slices.Contains(g.joinAddrs, addr) })
-	greetings := g.greetAll(ctx, slices.Concat(g.joinAddrs, saved), me)
+	required, optional := g.joinAddrs, saved
+	if dir.Meta().Level < strong.OldestLevel { // a leader would halt a member that this start misses
+		required, optional = slices.Concat(g.joinAddrs, saved), nil
+	}
+	greetings := greetAll(ctx, g.port, required, optional, &me)
 	if err := checkReleases(greetings, g.affiliation.ClusterID()); err != nil {
 		return nil, fmt.Errorf("coord: %w; %s was not modified", err, dir.Path())
 	}
@@ -67,5 +71,5 @@ func (g *Greeter) greetAtStart(ctx context.Context, me Greeting) (map[string]Gre
 func CheckMembers(
 	ctx context.Context, dialer *peernet.Port, self, cluster string, addrs []string,
 ) error {
-	return checkReleases(greetAll(ctx, dialer, addrs, outsider(self)), cluster)
+	return checkReleases(greetAll(ctx, dialer, nil, addrs, outsider(self)), cluster)
 }
