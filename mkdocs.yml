@@ -12,8 +12,6 @@ exclude_docs: |
   !/docs/**
   !/bench/*.md
   !/bench/results.svg
-  !/coord/**/openapi.yaml
-  !/internal/**/openapi.yaml
   # the theme's own files
   !/assets/**
   !/search/**

@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/admin/httpapi"
+	"github.com/strata-coord/strata/internal/admin/openapi"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
@@ -24,6 +24,7 @@ type section struct {
 //	go test ./internal/admin -run TestHTTPReference -update
 func (h *handler) table() []section {
 	c, config := &h.cfg, h.cfg.Configuration.Endpoint
+	specification := openapi.Handler()
 	return []section{
 		{"Console, probes and metrics", []row{
 			{"GET /{$}", viewRoot, probe, operator, unaudited, h.root,
@@ -123,19 +124,19 @@ func (h *handler) table() []section {
 
 		{"Znodes and locks", []row{
 			{"GET /v1/tree", readData, immediate, limited, unaudited, c.Tree.ServeZnode,
-				input{Single: "path like limit after", Booleans: "head"}, "Returns the metadata, tier, ACL, children and first 64 KiB of the znode `path`. `like` filters the children by a substring. `limit` (at most 10,000) and `after=NAME` select a page of them. `head=true` adds the first 512 bytes in hexadecimal."},
+				input{Single: "path like limit after", Booleans: "head"}, "Returns the metadata, ACL and children of a znode."},
 			{"GET /v1/tree/value", readData, immediate, limited, unaudited, c.Tree.ServeValue,
-				input{Single: "path"}, "Returns the raw value of the znode `path`. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag. The header `Strata-Changed-Zxid` has the znode's `changed_zxid`."},
+				input{Single: "path"}, "Returns the raw value of a znode."},
 			{"GET /v1/tree/find", readData, immediate, limited, unaudited, c.Tree.ServeFind,
-				input{Single: "below like", Booleans: "values"}, "Returns up to 100 znodes under `below` whose paths contain `like`, most recently changed first. `values=true` omits directories."},
+				input{Single: "below like", Booleans: "values"}, "Searches for znodes by path."},
 			{"DELETE /v1/tree", writeData, immediate, limited, audited, c.Tree.ServeDelete,
-				input{Single: "path version changed_zxid", Booleans: "below", Conditions: true}, "Deletes the znode `path` if it has the `version` and the optional `changed_zxid` from `GET /v1/tree`. Otherwise the status is 409. A version is negative after an overflow, and -1 does not mean any version. `If-Match` and `If-None-Match` are also compared with the ETag of `GET /v1/tree/value`, and fail with status 412. On an eventual route, the comparisons are not atomic with the delete. `below=true` also deletes its descendants, and stops when the znode is modified or recreated. A recursive delete is never atomic, and an error says if the subtree is partly deleted. Requires the header `Strata-Confirm: delete`."},
+				input{Single: "path version changed_zxid", Booleans: "below", Conditions: true}, "Deletes a znode."},
 			{"GET /v1/locks", viewStatus, immediate, limited, unaudited, c.Locks.ServeHTTP,
-				input{Single: "like"}, "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. `like` filters the paths by a substring. `coverage` names the members that did not describe their clients."},
+				input{Single: "like"}, "Lists the locks with their holders and waiters."},
 			{"GET /v1/sessions", inspect, immediate, operator, unaudited, c.Sessions.ServeHTTP,
 				input{Single: "id client agent identity tag member path limit"}, "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. `limit` is 100 by default and at most 1,000, and `count` includes the omitted sessions. The other parameters are filters. `coverage` names the members that did not respond."},
 			{"GET /v1/shards", viewStatus, immediate, limited, unaudited, c.Shards.ServeHTTP,
-				input{Single: "path below", Booleans: "health"}, "Lists the shard groups, running ones first. `stopped` repeats those without instances. `health=true` adds the numbers of `shards`, `served` shards and [`failed` shards](../sharding.md#monitor-a-group) of the first 100 groups, and that of `underreplicated` shards unless it is 0. `below` lists only the groups at or below a path, which an agent then searches instead of `/locks`. With `path`, returns that group's instances, owners and pending moves. Without a quorum, `stale` is true and `health` is omitted."},
+				input{Single: "path below", Booleans: "health"}, "Lists the shard groups, or returns the state of one."},
 		}},
 
 		{"Lock holders", []row{
@@ -147,8 +148,8 @@ func (h *handler) table() []section {
 				input{Single: "path"}, "Renews a lock."},
 			{"DELETE /v1/locks/holder", writeData, immediate, lease, audited, c.LockHolder.ServeRelease,
 				input{Single: "path"}, "Releases a lock."},
-			{"GET /v1/locks/openapi.yaml", viewStatus, immediate, limited, unaudited, httpapi.ServeLockSpec,
-				noInput, "Returns the OpenAPI specification of the lock API."},
+			{"GET /v1/locks/openapi.yaml", viewStatus, immediate, limited, unaudited, specification,
+				noInput, "Responds like `GET /v1/openapi.yaml`."},
 		}},
 
 		{"Configuration", []row{
@@ -176,8 +177,8 @@ func (h *handler) table() []section {
 				noInput, "Resumes a rollout."},
 			{"PUT /v1/config/releases/{name}/rollback", changeData, immediate, limited, audited, config((*confighttp.Handler).ServeReleaseRollback),
 				noInput, "Rolls back a release."},
-			{"GET /v1/config/openapi.yaml", readData, immediate, limited, unaudited, config((*confighttp.Handler).ServeSpec),
-				noInput, "Returns the OpenAPI specification of the configuration API."},
+			{"GET /v1/config/openapi.yaml", readData, immediate, limited, unaudited, specification,
+				noInput, "Responds like `GET /v1/openapi.yaml`."},
 		}},
 
 		{"Service discovery", []row{
@@ -195,8 +196,8 @@ func (h *handler) table() []section {
 				noInput, "Returns the failure policy and the drained instances of a service."},
 			{"GET /v1/http_sd", viewStatus, immediate, limited, unaudited, c.Services.ServeHTTP,
 				servicejson.TargetsInput, "Lists instances as Prometheus scrape targets."},
-			{"GET /v1/openapi.yaml", viewStatus, immediate, limited, unaudited, c.Services.ServeHTTP,
-				noInput, "Returns the OpenAPI specification of the service discovery API."},
+			{"GET /v1/openapi.yaml", viewStatus, immediate, limited, unaudited, specification,
+				noInput, "Returns the OpenAPI specification of the endpoints that applications use."},
 			// These require the role Changes, so that an application that may register instances
 			// cannot take other instances out of service.
 			{"PUT /v1/services/{service}/{id}/drain", changeData, immediate, lease, audited, c.Services.ServeDrain,

@@ -41,22 +41,16 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 - **Errors** have one line of plain text as their body. Status 501 means that the process does not provide the endpoint, for
   example because it is an agent. Status 503 means that the cluster is unavailable or the outcome of a write is unknown.
 - **JSON responses** may gain fields in later releases. Existing fields keep their names and meanings.
+- **To generate a client**, download ['/v1/openapi.yaml'](#get-v1openapiyaml) from a server. It describes the znode, lock,
+  configuration and service discovery endpoints, with their JSON schemas.
 `
 
-// specifications lists the OpenAPI documents, with their headings in the reference.
-var specifications = []struct{ title, file string }{
-	{"Lock holders", "internal/admin/httpapi/openapi.yaml"},
-	{"Configuration", "internal/recipe/confighttp/openapi.yaml"},
-	{"Service discovery", "coord/discovery/discoveryhttp/openapi.yaml"},
-}
-
-// referenceWriter renders a part of the reference.
+// referenceWriter renders the reference.
 type referenceWriter struct {
 	strings.Builder
 	t *testing.T
-	// unwritten has the rows that the reference must still describe, by names such as
-	// "GET /v1/status".
-	unwritten map[string]row
+	// operations has the entries of the OpenAPI document, by names such as "GET /v1/tree".
+	operations map[string]*openapi3.Operation
 }
 
 // name returns the name under which the reference lists e.
@@ -77,16 +71,20 @@ func describeRole(p privilege) string {
 	return role
 }
 
-// writeTable describes the unwritten rows.
-func (w *referenceWriter) writeTable() {
-	for _, s := range new(handler).table() {
-		heading := "\n## " + s.title + "\n\n| Endpoint | Role | Description |\n|---|---|---|\n"
-		for _, e := range s.rows {
-			if _, ok := w.unwritten[e.name()]; ok {
-				fmt.Fprintf(w, "%s| `%s` | %s | %s%s |\n", heading, e.name(), describeRole(e.access), e.doc,
-					listParameters(e.input))
-				heading = ""
-			}
+// writeSection describes the rows of s: first those without an OpenAPI entry, in a table.
+func (w *referenceWriter) writeSection(s section) {
+	fmt.Fprintf(w, "\n## %s\n", s.title)
+	heading := "\n| Endpoint | Role | Description |\n|---|---|---|\n"
+	for _, e := range s.rows {
+		if e.doc != "" && w.operations[e.name()] == nil {
+			fmt.Fprintf(w, "%s| `%s` | %s | %s%s |\n", heading, e.name(), describeRole(e.access), e.doc,
+				listParameters(e.input))
+			heading = ""
+		}
+	}
+	for _, e := range s.rows {
+		if op := w.operations[e.name()]; op != nil {
+			w.writeOperation(&e, op)
 		}
 	}
 }
@@ -110,61 +108,10 @@ func listParameters(in httpinput.Input) string {
 	return " Parameters: `" + strings.Join(in.Parameters(), "`, `") + "`."
 }
 
-// compareInput checks that an OpenAPI operation describes the input that the server accepts.
-func (w *referenceWriter) compareInput(
-	endpoint string, in httpinput.Input, op *openapi3.Operation, parameters openapi3.Parameters,
-) {
-	var described []string
-	for _, p := range parameters {
-		if p.Value.In == openapi3.ParameterInQuery {
-			described = append(described, p.Value.Name)
-		}
-	}
-	slices.Sort(described)
-	if accepted := slices.Sorted(slices.Values(in.Parameters())); !slices.Equal(described, accepted) {
-		w.t.Errorf("%s: described parameters = %q, want %q", endpoint, described, accepted)
-	}
-	if got := op.RequestBody != nil; got != in.Body {
-		w.t.Errorf("%s: describes a body = %v, want %v", endpoint, got, in.Body)
-	}
-	if got := parameters.GetByInAndName("header", "If-Match") != nil; got != in.Conditions {
-		w.t.Errorf("%s: describes If-Match = %v, want %v", endpoint, got, in.Conditions)
-	}
-}
-
-func (w *referenceWriter) writeOpenAPI(title, file string) {
-	doc, err := openapi3.NewLoader().LoadFromFile("../../" + file)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	fmt.Fprintf(w, "\n## %s\n\nThe [OpenAPI specification](../../%s) defines the JSON schemas.\n",
-		title, file)
-	if shared := doc.Components.Responses["Error"]; shared != nil {
-		fmt.Fprintf(w, "\nAll endpoints share one error format. %s\n", *shared.Value.Description)
-	}
-	for _, target := range slices.Sorted(maps.Keys(doc.Paths.Map())) {
-		item := doc.Paths.Value(target)
-		for _, method := range []string{"GET", "PUT", "POST", "PATCH", "DELETE"} {
-			if op := item.GetOperation(method); op != nil {
-				w.writeOperation(method+" "+target, op, slices.Concat(item.Parameters, op.Parameters))
-			}
-		}
-	}
-}
-
-func (w *referenceWriter) writeOperation(
-	endpoint string, op *openapi3.Operation, parameters openapi3.Parameters,
-) {
-	e, ok := w.unwritten[endpoint]
-	if !ok {
-		w.t.Errorf("%s is in an OpenAPI document, but has no row, or is described twice", endpoint)
-	}
-	delete(w.unwritten, endpoint)
-	w.compareInput(endpoint, e.input, op, parameters)
-
-	fmt.Fprintf(w, "\n### `%s`\n\n%s\n\n- Required admin role: %s\n", endpoint,
+func (w *referenceWriter) writeOperation(e *row, op *openapi3.Operation) {
+	fmt.Fprintf(w, "\n### `%s`\n\n%s\n\n- Required admin role: %s\n", e.name(),
 		strings.TrimSpace(op.Summary+". "+op.Description), describeRole(e.access))
-	for _, ref := range parameters {
+	for _, ref := range op.Parameters {
 		p, required := ref.Value, ""
 		if p.In == openapi3.ParameterInHeader {
 			fmt.Fprintf(w, "- Header `%s`: %s\n", p.Name, p.Description)
@@ -187,29 +134,26 @@ func (w *referenceWriter) writeOperation(
 	}
 }
 
-// TestHTTPReference checks that the reference is up to date, and that the OpenAPI documents agree
-// with the table. An endpoint's entry comes from such a document if there is one, and else from its
-// row.
+// TestHTTPReference checks that the reference is up to date. An endpoint's entry comes from the
+// OpenAPI document if that describes it, and otherwise from its row.
 func TestHTTPReference(t *testing.T) {
 	const file = "../../docs/reference/http-api.md"
-	unwritten := make(map[string]row)
 	for _, e := range new(handler).rows() {
-		if e.doc != "" {
-			unwritten[e.name()] = e
-		} else if !strings.Contains(e.pattern, "/commands/") {
+		if e.doc == "" && !strings.Contains(e.pattern, "/commands/") {
 			t.Errorf("the row %s has no description", e.pattern)
 		}
 	}
 
-	specified := &referenceWriter{t: t, unwritten: unwritten}
-	for _, s := range specifications {
-		specified.writeOpenAPI(s.title, s.file)
+	doc, operations := loadOpenAPI(t)
+	w := &referenceWriter{t: t, operations: operations}
+	w.WriteString(strings.NewReplacer("'s ", "'s ", "'", "`").Replace(referenceIntro))
+	fmt.Fprintf(w, "\nThe endpoints for znodes and configuration share one error format. %s\n",
+		*doc.Components.Responses["Error"].Value.Description)
+	for _, s := range new(handler).table() {
+		w.writeSection(s)
 	}
-	rest := &referenceWriter{t: t, unwritten: unwritten}
-	rest.writeTable()
-	rest.writeCommands()
-	intro := strings.NewReplacer("'s ", "'s ", "'", "`").Replace(referenceIntro)
-	want := intro + rest.String() + specified.String()
+	w.writeCommands() // belongs to the last section
+	want := w.String()
 
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o600); err != nil {

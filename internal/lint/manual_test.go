@@ -19,7 +19,7 @@ var (
 	// sourceLink matches a link to a file or directory of this repository on GitHub.
 	sourceLink = regexp.MustCompile(`\]\(https://github\.com/strata-coord/strata/(?:blob|tree)/main/([^)#\s]+)`)
 	// onSite matches the files that mkdocs.yml includes in the site.
-	onSite   = regexp.MustCompile(`^((bench/)?[^/]+\.md|docs/.+\.\w+|bench/results\.svg|(coord|internal)/.+/openapi\.yaml)$`)
+	onSite   = regexp.MustCompile(`^((bench/)?[^/]+\.md|docs/.+\.\w+|bench/results\.svg)$`)
 	pageName = regexp.MustCompile(`docs/[\w/-]+\.md`)
 )
 

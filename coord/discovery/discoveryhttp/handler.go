@@ -3,7 +3,6 @@ package discoveryhttp
 import (
 	"cmp"
 	"context"
-	_ "embed"
 	"errors"
 	"fmt"
 	"net/http"
@@ -77,9 +76,6 @@ type Handler struct {
 	stop    context.CancelFunc
 }
 
-//go:embed openapi.yaml
-var description []byte
-
 // New returns a Handler, which the caller must close. It returns strata.ErrBadArguments if cfg is
 // invalid.
 func New(cfg Config) (*Handler, error) {
@@ -113,8 +109,8 @@ func New(cfg Config) (*Handler, error) {
 	return h, nil
 }
 
-// routes returns the route for each URL pattern. openapi.yaml must describe the same routes, and
-// the table in package admin must list them.
+// routes returns the route for each URL pattern. servicejson.OpenAPI must describe the same routes,
+// and the table in package admin must list them.
 func (h *Handler) routes() map[string]route {
 	var none httpinput.Input
 	return map[string]route{
@@ -169,7 +165,7 @@ func (h *Handler) Close() {
 }
 
 func (h *Handler) describe(w http.ResponseWriter, _ *http.Request) error {
-	send(w, "application/yaml", description)
+	send(w, "application/yaml", []byte(servicejson.OpenAPI))
 	return nil
 }
 

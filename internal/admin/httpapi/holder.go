@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -28,9 +27,6 @@ const (
 	// holderTimeout is how long a GET, or a single attempt to acquire, waits for the cluster.
 	holderTimeout = 5 * time.Second
 )
-
-//go:embed openapi.yaml
-var holderSpec []byte
 
 // Holder serves /v1/locks/holder, the locks of clients that have only HTTP. The zero value is ready
 // to use.
@@ -88,11 +84,6 @@ func (h *Holder) enter() (*holderBackend, error) {
 	}
 	h.requests.Add(1)
 	return h.backend, nil
-}
-
-// ServeLockSpec serves GET /v1/locks/openapi.yaml.
-func ServeLockSpec(w http.ResponseWriter, _ *http.Request) {
-	httpjson.Send(w, http.StatusOK, "application/yaml", holderSpec)
 }
 
 // ServeHolder serves GET /v1/locks/holder.

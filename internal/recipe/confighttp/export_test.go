@@ -17,6 +17,5 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	mux.HandleFunc("PUT /v1/config/releases/{name}/pause", h.ServePause)
 	mux.HandleFunc("PUT /v1/config/releases/{name}/resume", h.ServeResume)
 	mux.HandleFunc("PUT /v1/config/releases/{name}/rollback", h.ServeReleaseRollback)
-	mux.HandleFunc("GET /v1/config/openapi.yaml", h.ServeSpec)
 	mux.ServeHTTP(w, r)
 }

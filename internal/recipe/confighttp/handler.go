@@ -7,7 +7,6 @@ package confighttp
 
 import (
 	"context"
-	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -26,9 +25,6 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/tiers"
 )
-
-//go:embed openapi.yaml
-var description []byte
 
 const (
 	// requestTimeout is how long a request waits for the cluster. A write gets an additional
@@ -77,11 +73,6 @@ func New(cfg Config) *Handler {
 		h.cfg.Routes = func() []string { return nil }
 	}
 	return h
-}
-
-// ServeSpec serves GET /v1/config/openapi.yaml.
-func (h *Handler) ServeSpec(w http.ResponseWriter, _ *http.Request) {
-	httpjson.Send(w, http.StatusOK, "application/yaml", description)
 }
 
 // Version is the JSON form of the metadata of one version of a value. Fields may be added.

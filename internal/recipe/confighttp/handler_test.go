@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/admin/openapi"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -57,7 +58,11 @@ func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body)))
 		return w
 	}
-	doc, err := openapi3.NewLoader().LoadFromData(get("GET", "/v1/config/openapi.yaml", "").Body.Bytes())
+	text, err := openapi.Document()
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc, err := openapi3.NewLoader().LoadFromData(text)
 	if err != nil {
 		t.Fatal(err)
 	}

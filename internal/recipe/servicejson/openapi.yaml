@@ -86,8 +86,10 @@ paths:
           schema: {type: integer, format: int64, minimum: 0}
         - name: wait
           in: query
-          description: How long to wait for a change, as a duration with a unit. The maximum is 10m.
-          schema: {type: string, default: 30s}
+          description: >-
+            How long to wait for a change, as a duration with a unit. It requires the index
+            parameter. The default is 30s, and the maximum is 10m.
+          schema: {type: string} # generated clients would send a default even without an index
           example: 1m
       responses:
         "200":
@@ -316,14 +318,14 @@ paths:
         "503": {$ref: "#/components/responses/Later"}
   /v1/openapi.yaml:
     get:
-      summary: Get the OpenAPI specification of the service discovery API
+      summary: Get the OpenAPI specification of the endpoints that applications use
       operationId: describe
       responses:
         "200":
           description: The specification in OpenAPI 3 format.
           content:
             application/yaml:
-              schema: {type: object}
+              schema: {type: string}
         "400": {$ref: "#/components/responses/Bad"}
 components:
   parameters:
@@ -374,7 +376,9 @@ components:
       description: The request body exceeds 64 KiB.
       content: {text/plain: {schema: {type: string}}}
     Later:
-      description: The cluster is unreachable or the server is overloaded. Retry later or at another server.
+      description: >-
+        The cluster is unreachable or the server is overloaded. Retry later or at another server.
+        The response has no Retry-After if the outcome of a write is unknown.
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Service:
