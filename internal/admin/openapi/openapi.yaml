@@ -280,8 +280,7 @@ paths:
       operationId: describeLocks
       responses:
         "200":
-          description: The specification in OpenAPI 3 format.
-          content: {application/yaml: {schema: {type: string}}}
+          description: The OpenAPI 3 document, in YAML.
   /v1/config/log:
     get:
       summary: List the versions of a value
@@ -674,8 +673,7 @@ paths:
       operationId: describeConfig
       responses:
         "200":
-          description: The specification in OpenAPI 3 format.
-          content: {application/yaml: {schema: {type: string}}}
+          description: The OpenAPI 3 document, in YAML.
 components:
   securitySchemes:
     token:

@@ -322,10 +322,8 @@ paths:
       operationId: describe
       responses:
         "200":
-          description: The specification in OpenAPI 3 format.
-          content:
-            application/yaml:
-              schema: {type: string}
+          # No content is listed, because generators warn about application/yaml.
+          description: The OpenAPI 3 document, in YAML.
         "400": {$ref: "#/components/responses/Bad"}
 components:
   parameters:
