@@ -314,14 +314,14 @@ paths:
         value that it has, with the field staleness_ms. With the index parameter, the request is a
         long poll: it responds when the value is changed, deleted or recreated, or when the wait
         expires. It can skip intermediate versions. The caller's permissions are checked again
-        before the response.
+        before the response. Return the response's ETag in If-Match to make a write conditional.
       operationId: getValue
       parameters:
         - name: version
           in: query
           description: >-
-            The number of a version in the value's history. A deletion has status 200, with the
-            field deleted and no value.
+            The number of a version in the value's history. The response has no ETag. A deletion has
+            status 200, with the field deleted and no value.
           schema: {type: integer, format: int64, minimum: 0}
         - name: index
           in: query
