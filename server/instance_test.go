@@ -67,14 +67,19 @@ func startServedFleet(t *testing.T, network *simnet.Net) (all []servedInstance, 
 // expect checks that the response to a user's request, formatted as "STATUS BODY", matches pattern.
 func (x servedInstance) expect(t *testing.T, user, method, target, pattern string) {
 	t.Helper()
+	if got := x.request(t, user, method, target); !regexp.MustCompile("(?s)" + pattern).MatchString(got) {
+		t.Errorf("%s %s as %s at a %s = %s, want %s", method, target, user, x.Status().Role, got, pattern)
+	}
+}
+
+// request returns the status and the body of a response, separated by a space.
+func (x servedInstance) request(t *testing.T, user, method, target string) string {
 	local := context.WithValue(t.Context(), http.LocalAddrContextKey, new(net.UnixAddr))
 	r, w := httptest.NewRequestWithContext(local, method, "http://localhost"+target, nil), httptest.NewRecorder()
 	r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
 	r.Header.Set("Strata-Confirm", filepath.Base(r.URL.Path))
 	x.srv.AdminHandler().ServeHTTP(w, r)
-	if got := fmt.Sprintf("%d %s", w.Code, w.Body); !regexp.MustCompile("(?s)" + pattern).MatchString(got) {
-		t.Errorf("%s %s as %s at a %s = %s, want %s", method, target, user, x.Status().Role, got, pattern)
-	}
+	return fmt.Sprintf("%d %s", w.Code, w.Body)
 }
 
 func TestInstanceWithoutVoteServesSameAdminRequestsAsVoter(t *testing.T) {
