@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/recipe/confighttp"
-	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -83,7 +82,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}
 	as := apptier.View{Tree: tiers.As(t.Tier(), authorOf(r))} // the history shows this author
 	conditions, err := deleteIfUnchanged(r.Context(), as, path, &stat)
-	for d.headers.IsSet() && steps.IsConflict(err) { // the headers decide about the new state too
+	for d.headers.IsSet() && lostRace(err) { // the headers decide about the new state too
 		if stat, err = d.check(r.Context(), t); err != nil {
 			return nil, err
 		}
@@ -100,6 +99,14 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	return struct {
 		Deleted string `json:"deleted"`
 	}{path}, err
+}
+
+// lostRace reports whether a conditional delete was certainly not applied because another client
+// has changed or deleted the znode.
+func lostRace(err error) bool {
+	// A custom tier can give any error as the cause of an unknown outcome.
+	return !errors.Is(err, tiers.ErrUnknownOutcome) &&
+		(errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode))
 }
 
 // check compares the znode with the conditions of d, and returns its Stat. On a tier without
