@@ -500,6 +500,24 @@ def proxy_does_not_repeat_a_write_that_was_sent(start_proxy):
         assert count == 1, f"the servers have received the {method} {count} times"
 
 
+def proxy_does_not_repeat_a_write_after_a_failure_to_connect(start_proxy):
+    servers = [FakeServer(lambda _, method, __: None if method == "PUT" else 200) for _ in range(3)]
+    servers[0].shutdown()
+    servers[0].server_close()
+    address = start_fake_proxy(start_proxy, servers)
+    assert request(address, "PUT", VALUE, body="1")[0] == 502
+    count = sum(server.requests.count(("PUT", VALUE)) for server in servers)
+    assert count == 1, f"the servers have received the PUT {count} times"
+
+
+def failed_uploads_suspend_no_server(start_proxy):
+    servers = [FakeServer(lambda _, method, __: None if method == "PUT" else 200) for _ in range(3)]
+    address = start_fake_proxy(start_proxy, servers)
+    for _ in servers:
+        assert request(address, "PUT", VALUE, body="x" * 200_000)[0] == 502
+    assert request(address, "GET", VALUE)[0] == 200
+
+
 class FakeServer(http.server.ThreadingHTTPServer):
     """Grants every lock over TLS. respond returns the status of a request, or None to close the connection as a crash does."""
 
@@ -657,7 +675,8 @@ CASES = [
     *(case(test, proxy) for proxy in (nginx, haproxy) for test in (
         proxy_hides_a_killed_member, proxy_hides_a_paused_member, proxy_serves_values_and_services_without_a_quorum)),
     *(fake_case(test, proxy) for proxy in (nginx, haproxy) for test in (
-        renewals_avoid_a_member_without_a_quorum, proxy_does_not_repeat_a_write_that_was_sent)),
+        renewals_avoid_a_member_without_a_quorum, proxy_does_not_repeat_a_write_that_was_sent,
+        proxy_does_not_repeat_a_write_after_a_failure_to_connect, failed_uploads_suspend_no_server)),
     *(fake_case(test, program) for program in (BASH, PYTHON) for test in (
         job_runs_with_slow_renewals, unusable_lock_is_released, slow_response_does_not_prolong_the_work)),
 ]

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"net/http"
@@ -16,9 +17,14 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 )
 
-// maxBackupPause is shorter than delivery.MaxPause, because a blocked write of a backup delays the
-// member's own snapshots.
-const maxBackupPause = 8 * time.Second
+const (
+	// maxBackupPause is shorter than delivery.MaxPause, because a blocked write of a backup delays
+	// the member's own snapshots.
+	maxBackupPause = 8 * time.Second
+	// backupBuffer is the size up to which a backup is complete before its first byte is sent, so
+	// that its client delays nothing.
+	backupBuffer = 4 << 20
+)
 
 // backupEndpoint returns next, unless backups are disabled.
 func (h *handler) backupEndpoint(next http.HandlerFunc) http.HandlerFunc {
@@ -53,7 +59,6 @@ func (h *handler) disabled(reason string) http.HandlerFunc {
 // connection.
 func (h *handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	out, writer := &backupStream{w: w}, delivery.WriterOf(w)
-	writer.SetMaxPause(maxBackupPause)
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
 	log := h.cfg.Logger.With("who", httpapi.CallerOf(r).Name, "from", r.RemoteAddr)
@@ -61,9 +66,15 @@ func (h *handler) backup(w http.ResponseWriter, r *http.Request, node Node) {
 	log.InfoContext(audited, "audit: backup download started")
 	logqueue.Flush(r.Context(), log)
 	stale := httpinput.Bool(r, "stale")
-	info, err := node.Backup(r.Context(), out, stale)
+	buffered := bufio.NewWriterSize(out, backupBuffer)
+	writer.SetMaxPause(maxBackupPause)
+	info, err := node.Backup(r.Context(), buffered, stale)
+	writer.SetMaxPause(delivery.MaxPause)
 	if errors.Is(err, coord.ErrBackupIncomplete) {
 		err = nil // an error would abort the transfer, and the backup itself describes what it omits
+	}
+	if err == nil {
+		err = buffered.Flush()
 	}
 	if err == nil {
 		h.cfg.Logger.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)

@@ -38,6 +38,10 @@ func newDownloadServer(t *testing.T, budget, places int64) *downloadServer {
 	s.places.Store(places)
 	cfg := Config{
 		Connections: testConnections, ResponseBytes: func() int64 { return budget },
+		Node: FakeNode{OnBackup: func(w io.Writer, _ bool) error {
+			_, err := w.Write(make([]byte, testResponse))
+			return err
+		}}.Open,
 		TakePlace: func(http.ResponseWriter, *http.Request) (func(), error) {
 			release := func() { s.places.Add(1) }
 			if s.places.Add(-1) < 0 {
@@ -143,6 +147,16 @@ func TestResponseEndsOnlyIfWriteBlocksTooLong(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSmallBackupWaitsForPausedClient(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newDownloadServer(t, 1<<30, 1).start("GET", "/v1/backup")
+		time.Sleep(2 * maxBackupPause)
+		if got := download(c, 0); got != "200" {
+			t.Errorf("backup after a pause = %s, want 200", got)
+		}
+	})
 }
 
 func TestPausedReadersYieldTheirMemory(t *testing.T) {

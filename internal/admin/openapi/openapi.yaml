@@ -354,7 +354,7 @@ paths:
                         type: integer
                         format: int64
                         description: >-
-                          Present only if the value was read without a quorum. The response reflects
+                          Present only if no quorum has confirmed the read, as on an eventual route. The response reflects
                           every write that was committed more than this many milliseconds earlier.
                           On an eventual route, that covers only the writes at reachable members.
                       value: {type: string, description: The data as text. Omitted if this version is a deletion or is not UTF-8.}

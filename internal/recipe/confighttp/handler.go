@@ -186,15 +186,27 @@ func (h *Handler) ServePut(w http.ResponseWriter, r *http.Request) {
 	httpjson.Respond(w, written, err)
 }
 
+// readValue reads the body of r. It reads nothing if the declared length is too large.
+func readValue(r *http.Request) (data []byte, err error) {
+	if r.ContentLength <= maxValueSize {
+		data, err = io.ReadAll(io.LimitReader(r.Body, maxValueSize+1))
+	}
+	switch {
+	case err != nil:
+		return nil, httpjson.BadRequest("read the request body: %w", err)
+	case max(r.ContentLength, int64(len(data))) > maxValueSize:
+		return nil, httpjson.Errorf(http.StatusRequestEntityTooLarge,
+			`an uploaded value is limited to %d MiB: write a larger one with "strata set"`, maxValueSize>>20)
+	}
+	return data, nil
+}
+
 // put makes the write. If that succeeds, it sets the ETag in the response's header.
 func (h *Handler) put(header http.Header, r *http.Request) (any, error) {
 	path := httpinput.Param(r, "path")
-	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
-	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return nil, httpjson.Errorf(http.StatusRequestEntityTooLarge,
-			`an uploaded value is limited to %d MiB: write a larger one with "strata set"`, maxValueSize>>20)
-	} else if err != nil {
-		return nil, httpjson.BadRequest("read the request body: %w", err)
+	data, err := readValue(r)
+	if err != nil {
+		return nil, err
 	}
 	cond, err := parseCondition(r)
 	if err != nil {

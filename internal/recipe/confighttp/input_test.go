@@ -20,6 +20,7 @@ func TestFailedUploadReportsItsCause(t *testing.T) {
 		text   string
 	}{
 		{bytes.NewReader(make([]byte, 64<<20+1)), http.StatusRequestEntityTooLarge, "limited to 64 MiB"},
+		{io.MultiReader(bytes.NewReader(make([]byte, 64<<20+1))), http.StatusRequestEntityTooLarge, "limited to 64 MiB"},
 		{iotest.ErrReader(io.ErrUnexpectedEOF), http.StatusBadRequest, "read the request body: unexpected EOF"},
 		{
 			iotest.ErrReader(httpjson.Errorf(http.StatusServiceUnavailable, "busy")),
@@ -32,5 +33,15 @@ func TestFailedUploadReportsItsCause(t *testing.T) {
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.text) {
 			t.Errorf("PUT = %d %s, want %d with %q", w.Code, w.Body, c.status, c.text)
 		}
+	}
+}
+
+func TestOversizedUploadIsRefusedUnread(t *testing.T) {
+	r := httptest.NewRequest(http.MethodPut, "/v1/config/value?path=/config/a", iotest.ErrReader(io.ErrClosedPipe))
+	r.ContentLength = 64<<20 + 1
+	w := httptest.NewRecorder()
+	newFixture(t).handler.ServeHTTP(w, r)
+	if w.Code != http.StatusRequestEntityTooLarge {
+		t.Errorf("PUT = %d %s, want 413", w.Code, w.Body)
 	}
 }
