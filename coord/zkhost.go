@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/zkhost"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -32,6 +33,8 @@ func hostedSessions(n *Node) tiers.SafeSessions {
 		return host
 	})
 }
+
+var _ sideband.LeaseRenewer = (*memberSessions)(nil)
 
 type memberSessions struct {
 	*sessions.Manager

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
 )
 
@@ -24,6 +25,9 @@ const (
 const (
 	movedRenewals = "HTTP renewals at another server"
 	movedReleases = "HTTP releases at another server"
+	// unattachedRenewals is followed by the result of placeOf.
+	unattachedRenewals = "unattached HTTP renewals "
+	attachedRenewals   = "attaching HTTP renewals"
 )
 
 // serveHTTP serves the admin API of each node on the simulated network, until the node crashes.
@@ -51,11 +55,33 @@ func (x *holderRun) adminHandler(node int) http.HandlerFunc {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		if x.bug != nil {
-			x.bug.inject(s.(*Server))
-		}
+		editHolderParts(s.(*Server), func(p *holderParts) { x.prepareHolder(node, p) })
 		local := context.WithValue(r.Context(), http.LocalAddrContextKey, new(net.UnixAddr))
 		s.(*Server).admin.ServeHTTP(w, r.WithContext(local))
+	}
+}
+
+// attachesToRenew reports whether a node attaches the sessions that it renews. In every fifth seed,
+// a member and an agent do so, as during a rolling upgrade.
+func (x *holderRun) attachesToRenew(node int) bool {
+	return x.scenario.Seed%5 == 0 && (node == 0 || node == x.scenario.Nodes()-1)
+}
+
+// prepareHolder makes a node's lock endpoint count its unattached renewals, and injects any bug.
+func (x *holderRun) prepareHolder(node int, p *holderParts) {
+	renewer := p.renewer
+	p.renewer = renewerFunc(func(ctx context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
+		length, err := renewer.RenewLease(ctx, r)
+		if err == nil {
+			x.checked.Add(unattachedRenewals+x.placeOf(node), 1)
+		}
+		return length, err
+	})
+	if x.attachesToRenew(node) {
+		attachToRenew(p)
+	}
+	if x.bug != nil {
+		x.bug(p)
 	}
 }
 
@@ -72,9 +98,13 @@ func (x *holderRun) contendOverHTTP(ctx context.Context, i int) {
 		Locks: [][]string{sharedLocks, {httpLock}}[i%2], MaxHold: 30 * time.Second,
 		Draining: x.draining.Load,
 		OnResponse: func(method, server string, status int, moved bool) {
+			node := slices.Index(servers, server)
+			if method == http.MethodPut && status == http.StatusOK && x.attachesToRenew(node) {
+				x.checked.Add(attachedRenewals, 1)
+			}
 			switch {
 			case method == http.MethodPost:
-				x.checked.Add("HTTP grants "+x.placeOf(slices.Index(servers, server)), 1)
+				x.checked.Add("HTTP grants "+x.placeOf(node), 1)
 			case status == http.StatusOK && moved:
 				x.checked.Add(movedRenewals, 1)
 			case status == http.StatusNoContent && moved:

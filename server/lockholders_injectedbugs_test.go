@@ -2,26 +2,75 @@ package server
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// holderBug wraps the session table that /v1/locks/holder uses.
-type holderBug func(tiers.SafeSessions) tiers.SafeSessions
+// holderParts are the parts of a node that /v1/locks/holder uses.
+type holderParts struct {
+	sessions tiers.SafeSessions
+	renewer  sideband.LeaseRenewer
+}
 
-// inject gives the lock endpoint of s a flawed session table.
-func (bug holderBug) inject(s *Server) {
+// holderBug replaces some of the parts with flawed ones.
+type holderBug func(*holderParts)
+
+// editHolderParts restarts the lock endpoint of s with the parts that edit leaves.
+func editHolderParts(s *Server, edit func(*holderParts)) {
+	var node tiers.Provider
+	var p holderParts
 	if s.agent != nil {
 		a := s.agent.current()
-		s.api.holder.Start(s.running, a.agentOwner, bug(a.conn.Sessions()))
-		return
+		node, p = a.agentOwner, holderParts{a.conn.Sessions(), a.conn.Client}
+	} else {
+		n := s.member.node.Load()
+		node, p = n, holderParts{n.Sessions().(tiers.SafeSessions), n.Sessions().(sideband.LeaseRenewer)}
 	}
-	node := s.member.node.Load()
-	s.api.holder.Start(s.running, node, bug(node.Sessions().(tiers.SafeSessions)))
+	edit(&p)
+	s.api.holder.Start(s.running, node, p.sessions, p.renewer)
+}
+
+// renewerFunc implements sideband.LeaseRenewer.
+type renewerFunc func(context.Context, sideband.LeaseRenewal) (time.Duration, error)
+
+func (f renewerFunc) RenewLease(ctx context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
+	return f(ctx, r)
+}
+
+// attachToRenew makes a server attach each session that it renews, as an agent does at a member of
+// release 0.12.0.
+func attachToRenew(p *holderParts) {
+	p.renewer = renewerFunc(func(context.Context, sideband.LeaseRenewal) (time.Duration, error) {
+		return 0, errors.ErrUnsupported
+	})
+}
+
+// touchToRenew queues an ordinary heartbeat, which is dropped unless the session's host receives
+// it.
+func touchToRenew(p *holderParts) {
+	p.renewer = renewerFunc(func(_ context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
+		p.sessions.Touch(r.ID)
+		return r.Timeout, nil
+	})
+}
+
+// ignoreRefusals sends the heartbeat, but reports success even if no quorum has confirmed it.
+func ignoreRefusals(p *holderParts) {
+	correct := p.renewer
+	p.renewer = renewerFunc(func(ctx context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
+		length, err := correct.RenewLease(ctx, r)
+		if errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, sessioninfo.ErrEnded) {
+			return r.Timeout, nil
+		}
+		return length, err
+	})
 }
 
 // unconfirmedRenewals makes a renewal succeed before a quorum has confirmed its lease.
@@ -46,11 +95,15 @@ func TestInjectedBugsBreakHTTPLocks(t *testing.T) {
 	longtest.Search(t)
 	const maxSeed = 40
 	for name, bug := range map[string]holderBug{
-		"a renewal does not wait for a quorum": func(s tiers.SafeSessions) tiers.SafeSessions {
-			return unconfirmedRenewals{s}
+		"only the host forwards a heartbeat": touchToRenew,
+		"a renewal ignores a refusal":        ignoreRefusals,
+		"an attached renewal does not wait for a quorum": func(p *holderParts) {
+			attachToRenew(p)
+			p.sessions = unconfirmedRenewals{p.sessions}
 		},
-		"a renewal shortens the lease": func(s tiers.SafeSessions) tiers.SafeSessions {
-			return shortenedLeases{unconfirmedRenewals{s}}
+		"an attached renewal shortens the lease": func(p *holderParts) {
+			attachToRenew(p)
+			p.sessions = shortenedLeases{unconfirmedRenewals{p.sessions}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

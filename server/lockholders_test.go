@@ -28,6 +28,7 @@ import (
 var (
 	holdersSeed  = flag.Uint64("holders.seed", 1, "the first seed of TestLockHolders")
 	holdersSeeds = flag.Uint64("holders.seeds", 1, "the number of seeds that TestLockHolders runs")
+	holdersTime  = flag.Duration("holders.time", 0, "run further seeds until this time has passed")
 )
 
 const (
@@ -45,13 +46,15 @@ func TestLockHolders(t *testing.T) {
 		"Go grants at members", "Go grants at agents", "Go grants behind a relay", "lost Go locks",
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
 		"HTTP grants at members", "HTTP grants at agents", "HTTP grants behind a relay",
-		movedRenewals, movedReleases,
+		movedRenewals, movedReleases, attachedRenewals, unattachedRenewals+"at members",
+		unattachedRenewals+"at agents", unattachedRenewals+"behind a relay",
 		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
 		flappingExpiries,
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
 		searchcluster.CachedReads, searchcluster.AgentResends, searchcluster.SuspendedVoters,
 		savedreads.Reads, savedreads.Batches, savedreads.Refusals)
-	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds; seed++ {
+	end := time.Now().Add(*holdersTime)
+	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds || time.Now().Before(end); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				if err := newHolderRun(t, seed, checked).run(); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/admin/httpapi"
 	"github.com/strata-coord/strata/internal/agent/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/traffic/gate"
 	"github.com/strata-coord/strata/internal/traffic/tally"
 	"github.com/strata-coord/strata/tiers"
@@ -192,7 +193,8 @@ func (s *Server) attachNode(node *coord.Node) error {
 	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
 	s.api.locks.Start(httpapi.MemberContenders(node))
-	s.api.holder.Start(s.running, node, node.Sessions().(tiers.SafeSessions))
+	table := node.Sessions()
+	s.api.holder.Start(s.running, node, table.(tiers.SafeSessions), table.(sideband.LeaseRenewer))
 	s.api.limits.Start(waitingNode{own})
 	return s.attach(attachment{tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir)})
 }
@@ -202,7 +204,7 @@ func (s *Server) attachAgent(owner agentOwner) error {
 	s.agent.node.Store(a)
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
-	s.api.holder.Start(s.running, owner, a.conn.Sessions())
+	s.api.holder.Start(s.running, owner, a.conn.Sessions(), a.conn.Client)
 	s.api.limits.Gate.Behind(a.conn.From)
 	s.api.limits.Start(owner)
 	return s.attach(attachment{tree: owner, own: owner, dir: cmp.Or(s.cfg.Dir, a.conn.Dir())})

@@ -13,6 +13,7 @@
 // These are optional interfaces, which the caller finds with a type assertion:
 //
 //   - [BatchResumer]: a session table that resumes many sessions together.
+//   - [LeaseRenewer]: a session table that renews a session without attaching it.
 //   - [WatchRemovalMarker]: a watcher that orders the removal of a watch among its events.
 //   - [SavedStateSource]: a replica that can have a saved state.
 //

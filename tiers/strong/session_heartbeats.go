@@ -38,12 +38,15 @@ import (
 // Batches carry ages instead of timestamps, so clocks need not be synchronized. Network delay makes
 // a heartbeat appear more recent than it is, which can only postpone expiry. A batch does not wait
 // for the previous one, because that would cost every lease another round trip.
+//
+// None of this depends on the sender being the host; see awaitedHeartbeats.
 type heartbeats struct {
 	*engine
 	self     *registration
 	tree     *tree.Tree
 	times    *sessionTimes
 	relays   relays
+	awaited  awaitedHeartbeats
 	inFlight atomic.Int32  // the number of batches that await a quorum
 	flush    notify.Signal // requests an immediate batch
 	// idle receives the IDs of sessions that sent a heartbeat after a pause, which may have to be
@@ -69,6 +72,7 @@ func newHeartbeats(e *engine, r *registration, t *tree.Tree) *heartbeats {
 	return &heartbeats{
 		engine: e, self: r, tree: t, times: times, flush: notify.NewSignal(),
 		idle: make(chan tiers.SessionID, maxIdleQueue), record: times.observeBatch,
+		awaited: awaitedHeartbeats{wake: notify.NewSignal()},
 	}
 }
 
@@ -160,13 +164,7 @@ func (h *heartbeats) replicate(ctx context.Context, batch map[tiers.SessionID]ti
 	for id, at := range batch {
 		lines = append(lines, heartbeat{Session: id, Age: now.Sub(at).Milliseconds()})
 	}
-	own := h.acknowledge(lines, now)
-	body, err := wire.Marshal(lines)
-	if err != nil {
-		h.log.Error("failed to encode session heartbeats for the leader", "err", err)
-		return
-	}
-	refused, err := h.renew(ctx, body, own)
+	refused, err := h.confirm(ctx, lines, now)
 	if err != nil {
 		h.log.Debug("no quorum acknowledged session heartbeats", "sessions", len(lines), "err", err)
 		// Requeue the heartbeats with their original times.
@@ -178,6 +176,19 @@ func (h *heartbeats) replicate(ctx context.Context, batch map[tiers.SessionID]ti
 	}
 	h.times.renew(batch)
 	h.cfg.Renewals.Set()
+}
+
+// confirm records heartbeats, whose ages count from now, at this member and at the voters. If it
+// succeeds, all their sessions are renewed except the refused ones.
+func (h *heartbeats) confirm(
+	ctx context.Context, lines []heartbeat, now time.Time,
+) (refused []tiers.SessionID, err error) {
+	own := h.acknowledge(lines, now)
+	body, err := wire.Marshal(lines)
+	if err != nil {
+		return nil, fmt.Errorf("encode session heartbeats: %w", err)
+	}
+	return h.renew(ctx, body, own)
 }
 
 // heartbeatReply is a voter's response to a batch of session heartbeats. Term is the voter's

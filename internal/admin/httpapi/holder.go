@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/text/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -31,9 +32,10 @@ const (
 // Holder serves /v1/locks/holder, the locks of clients that have only HTTP. The zero value is ready
 // to use.
 //
-// Each grant is an ordinary session whose only znode is a contender of package lock. The session is
-// attached to a server only during a request, and the client carries its credentials in a
-// [lockHandle]. Servers therefore store nothing, and any of them renews or releases a lock.
+// Each grant is an ordinary session whose only znode is a contender of package lock. The client
+// carries the session's credentials in a [lockHandle]. Servers therefore store nothing, and any of
+// them renews or releases a lock. The session is attached to a server only during a request, and
+// most renewals do not attach it at all; see httpLock.renew.
 //
 // Two rules give the client the guarantees of a Go lock:
 //
@@ -53,14 +55,18 @@ type Holder struct {
 type holderBackend struct {
 	node     tiers.Provider
 	sessions tiers.SafeSessions
+	renewer  sideband.LeaseRenewer
 	running  context.Context
 }
 
 // Start begins to serve the locks of node. Requests fail once running is done.
-func (h *Holder) Start(running context.Context, node tiers.Provider, sessions tiers.SafeSessions) {
+func (h *Holder) Start(
+	running context.Context, node tiers.Provider,
+	sessions tiers.SafeSessions, renewer sideband.LeaseRenewer,
+) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.backend = &holderBackend{node, sessions, running}
+	h.backend = &holderBackend{node, sessions, renewer, running}
 }
 
 // Stop waits until the waiting requests have left their queues, where they would otherwise block
@@ -146,7 +152,8 @@ func (h *Holder) withLock(w http.ResponseWriter, r *http.Request, handle lockHan
 	defer context.AfterFunc(b.running, func() { cancel(longpoll.ErrStopping) })()
 
 	l := &httpLock{
-		path: path, value: value, node: b.node, tier: asCaller(r, b.node).Tier(), sessions: b.sessions,
+		path: path, value: value, node: b.node, tier: asCaller(r, b.node).Tier(),
+		sessions: b.sessions, renewer: b.renewer,
 	}
 	return handle(l, ctx, w, r)
 }
@@ -178,6 +185,7 @@ type httpLock struct {
 	node     tiers.Provider
 	tier     tiers.Tier // has the caller's ACL identities
 	sessions tiers.SafeSessions
+	renewer  sideband.LeaseRenewer
 }
 
 // read is linearizable on strong and readonly routes, even at an agent.

@@ -59,7 +59,7 @@ func (l *httpLock) serveAcquire(ctx context.Context, w http.ResponseWriter, r *h
 
 	// The write fails if the caller has lost its permission while it waited. Release the lock only
 	// if nothing was sent, because the client may otherwise be using it.
-	body, _ := json.Marshal(handle.grant(token)) // cannot fail
+	body, _ := json.Marshal(handle.grant(token, ttl)) // cannot fail
 	httpjson.SetHeaders(w, "application/json")
 	if n, _ := w.Write(append(body, '\n')); n == 0 {
 		_ = l.release(context.WithoutCancel(ctx), handle) // otherwise the session expires

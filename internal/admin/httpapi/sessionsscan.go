@@ -90,8 +90,9 @@ func (s *sessionScan) describe(
 	if s.query.ClientsOnly {
 		return x
 	}
-	heard := info.Heard
-	if heard.IsZero() && votes {
+	// Any member can renew a session without hosting it. It informs the voters and the host.
+	heard, hosts := info.Heard, !info.Heard.IsZero()
+	if (votes || hosts) && s.directory.Heard(id).After(heard) {
 		heard = s.directory.Heard(id)
 	}
 	if !heard.IsZero() {

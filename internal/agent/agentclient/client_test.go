@@ -39,6 +39,8 @@ type testCluster struct {
 	refused    bool
 	maxTxn     int       // applies to members that start later
 	staleUntil time.Time // members fail reads until then
+	// renewer applies to members that start later. It may be nil.
+	renewer sideband.LeaseRenewer
 	// prefixes are the routes besides "/". Set rerouted, which signals a change, before members
 	// start.
 	prefixes atomic.Pointer[[]string]
@@ -129,6 +131,7 @@ func (h *testCluster) start(i int) {
 		Who:     func(net.Conn) (agentserver.Agent, error) { return h.identity, nil },
 		Members: func() []string { return h.addrs },
 		Cluster: func() string { return h.cluster },
+		Renewer: h.renewer,
 		Proves: func(_ tiers.SessionID, password []byte) error {
 			if !bytes.Equal(password, h.password) {
 				return tiers.ErrBadPassword

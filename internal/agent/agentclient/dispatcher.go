@@ -39,6 +39,8 @@ type dispatcher struct {
 	relay        *feedTable     // feeds of the connected relay, or nil
 	dialingRelay bool           // the relay is being dialed, so relayable requests are held
 
+	memberRenewsLeases bool // see protocol.Welcome.RenewsLeases
+
 	refused error         // if set, requests fail immediately with it
 	lastErr error         // why the last connection or attempt failed
 	tried   bool          // the first connection attempt has finished
@@ -208,6 +210,7 @@ func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.c.observedAddr.Store(&from)
 	d.connections++
 	d.memberPauses = w.Pauses
+	d.memberRenewsLeases = w.RenewsLeases
 	d.dialingRelay = d.c.connector.hasRelay(w)
 	d.resendAll()
 	d.notifyChanged()

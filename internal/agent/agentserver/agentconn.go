@@ -129,7 +129,8 @@ func (ac *agentConn) routeFrame(f protocol.Frame) error {
 	switch {
 	case !ac.backlog.inUse() && !ac.backlog.pause.applies():
 		return ac.handleInOrder(f, 0)
-	case f.Kind == protocol.KindPing, f.Kind == protocol.KindTouch, f.Kind == protocol.KindClock:
+	case f.Kind == protocol.KindPing, f.Kind == protocol.KindTouch, f.Kind == protocol.KindClock,
+		f.Kind == protocol.KindRenewLease:
 		return ac.startRequest(f, 0) // these use none of the handler's state
 	case f.Kind == protocol.KindCancel:
 		// The frame is queued as well, for a request that the handler has yet to start.
@@ -191,6 +192,11 @@ func (ac *agentConn) startRequest(f protocol.Frame, waited time.Duration) error 
 		return ac.attach(f, time.Now().Add(-waited))
 	case protocol.KindTouch:
 		return ac.touch(f, time.Now())
+	case protocol.KindRenewLease:
+		if ac.cfg.Renewer != nil {
+			return ac.renewLease(f)
+		}
+		ac.respondError(f.Number, errUnknownRequest)
 	case protocol.KindDetach:
 		if l, ok := ac.removeAttachment(f.Number); ok {
 			_ = wire.Unmarshal(f.Body, &l.HungUp) // without a valid body, HungUp stays false
@@ -212,11 +218,13 @@ func (ac *agentConn) startRequest(f protocol.Frame, waited time.Duration) error 
 	default:
 		// The request comes from a newer agent. The error tells it that this member lacks the
 		// feature.
-		ac.respondError(f.Number, fmt.Errorf("%w: this member does not support the request type",
-			errors.ErrUnsupported))
+		ac.respondError(f.Number, errUnknownRequest)
 	}
 	return nil
 }
+
+var errUnknownRequest = fmt.Errorf("%w: this member does not support the request type",
+	errors.ErrUnsupported)
 
 var errFeedsOnly = fmt.Errorf("%w: a relay serves only change feeds: send the request to a member",
 	errors.ErrUnsupported)

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	// Proves verifies the password of a session, which may have ended. It returns
 	// tiers.ErrBadPassword, or tiers.ErrUnavailable if it cannot decide now.
 	Proves func(session tiers.SessionID, password []byte) error
+	// Renewer renews sessions that are not attached. If nil, agents attach them instead.
+	Renewer sideband.LeaseRenewer
 	// Ready returns nil if agents can be served, and otherwise the reason.
 	Ready func() error
 	// Who authenticates the peer of a connection. An error refuses the connection.

@@ -305,7 +305,7 @@ func (s *Server) welcome() protocol.Welcome {
 	w := protocol.Welcome{
 		Err: protocol.EncodeError(s.cfg.Ready()), Member: s.cfg.Member, Now: time.Now().UnixMilli(),
 		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true, Instance: s.instance, Paced: true,
-		Renews: true, Splits: true,
+		Renews: true, Splits: true, RenewsLeases: s.cfg.Renewer != nil,
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut

@@ -41,6 +41,9 @@ const (
 	KindSessionReceipt Kind = 22
 	// KindRenew carries a [Renewal], and has a [RenewalResult] as its response.
 	KindRenew Kind = 23
+	// KindRenewLease carries a [LeaseRenewal], and has a [LeaseRenewalResponse]. It is sent only
+	// after Welcome.RenewsLeases.
+	KindRenewLease Kind = 24
 
 	// Links exchange the following kinds among themselves, in both directions.
 
@@ -75,7 +78,8 @@ const (
 // Urgent reports whether requests of kind k, and their responses, may overtake other messages. They
 // keep sessions and the connection alive, and show no znode.
 func (k Kind) Urgent() bool {
-	return k == KindTouch || k == KindOpen || k == KindPing || k == KindClock || k == KindQuorumDown
+	return k == KindTouch || k == KindOpen || k == KindPing || k == KindClock ||
+		k == KindQuorumDown || k == KindRenewLease
 }
 
 // Frame is a received message whose body has not been decoded.

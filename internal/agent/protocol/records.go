@@ -113,6 +113,8 @@ type Welcome struct {
 	// Splits is set if the server honors tiers.Txn.Splittable and tiers.Query.Splittable. Every
 	// supported release sets it, so the client refuses a server that does not.
 	Splits bool
+	// RenewsLeases is set if the server accepts KindRenewLease. Release 0.12.0 does not.
+	RenewsLeases bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

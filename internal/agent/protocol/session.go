@@ -51,6 +51,22 @@ type TouchResponse struct {
 	Stalled int64
 }
 
+// LeaseRenewal is the wire form of a sideband.LeaseRenewal.
+type LeaseRenewal struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  int64
+	Password []byte
+	Timeout  int64 // nanoseconds
+	Seen     int64
+}
+
+// LeaseRenewalResponse is the response to a LeaseRenewal.
+type LeaseRenewalResponse struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Err      Failure
+	For      int64 // the length of the lease from the request's arrival, in nanoseconds
+}
+
 // LeaseReport states for how long a session is guaranteed not to expire, counted from the request's
 // arrival at the member. The agent counts from the time it sent the request, so its deadline is
 // never too late.
