@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/sideband"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -57,6 +59,27 @@ func TestHTTPRenewalWritesNoLogEntry(t *testing.T) {
 			if after := c.zxid(); after != before {
 				t.Errorf("renewals at node %d moved the zxid from %v to %v", node, before, after)
 			}
+		}
+	})
+}
+
+// After an agent's failover, the zxid keeps a lagging member from reporting an outdated timeout.
+func TestHTTPRenewalCarriesZxidOfItsRead(t *testing.T) {
+	atEachServerKind(t, func(t *testing.T, c *endingCluster, node int) {
+		grant := postJob("").expect(t, c.server(c.leader), 200)
+		c.put(t, c.leader, "/later", "")
+		var seen tiers.Zxid
+		editHolderParts(c.server(node), func(p *holderParts) {
+			renewer := p.renewer
+			p.renewer = renewerFunc(func(ctx context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
+				seen = r.Seen
+				return renewer.RenewLease(ctx, r)
+			})
+		})
+		want := c.zxid()
+		grant.then("PUT").expect(t, c.server(node), 200)
+		if seen < want {
+			t.Errorf("Seen = %v, want at least %v", seen, want)
 		}
 	})
 }
@@ -136,8 +159,10 @@ func TestHTTPLockDoesNotDependOnItsHost(t *testing.T) {
 
 				time.Sleep(2 * time.Second)
 				s := c.listed(t, other, grant)
-				if *s.SilentMS < 1900 || *s.SilentMS > 2500 {
-					t.Errorf("silent_ms = %d, want the time since the last renewal, 2s", *s.SilentMS)
+				sinceSent := time.Since(last.until).Milliseconds() + last.ValidMS
+				if *s.SilentMS < 1900 || *s.SilentMS > sinceSent {
+					t.Errorf("silent_ms = %d, want the time since the last renewal, 1900 to %d",
+						*s.SilentMS, sinceSent)
 				}
 				if s.Tag != "HTTP lock" {
 					t.Errorf("tag = %q, want that of the client", s.Tag)
