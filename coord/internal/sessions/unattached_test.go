@@ -80,3 +80,35 @@ func TestRenewLeaseSendsHeartbeatOnlyForOwnerOfLiveSession(t *testing.T) {
 		})
 	}
 }
+
+func TestHostWithoutQuorumKeepsOnlyDetachedHTTPHolder(t *testing.T) {
+	const timeout = 10 * time.Second
+	for name, x := range map[string]struct{ http, detached, owns, kept bool }{
+		"HTTP holder":               {http: true, detached: true, owns: true, kept: true},
+		"attached HTTP contender":   {http: true, owns: true},
+		"HTTP client without znode": {http: true, detached: true},
+		"other holder":              {detached: true, owns: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, 1, func(t *testing.T, c *cluster) {
+				host, client := c.members[0], sessioninfo.NewRecord(sessioninfo.Description{}, nil)
+				client.FixedTimeout = x.http
+				l, err := host.Open(sessioninfo.WithRecord(t.Context(), client), timeout, func(error) {})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if x.owns {
+					host.mustCreate(l.ID, "/locks/a")
+				}
+				if x.detached {
+					host.Detach(l)
+				}
+				host.strong.setReadOnly(true)
+				advance(2 * timeout)
+				if _, hosted := host.Hosted(l.ID); hosted != x.kept {
+					t.Errorf("hosted after the timeout = %t, want %t", hosted, x.kept)
+				}
+			})
+		})
+	}
+}
