@@ -35,6 +35,8 @@ import (
 // cluster operations, such as [Node.Backup] and [Node.ChangeRoutes], to a voter. Methods that
 // describe the local member, such as [Node.Metrics], behave as on an agent.
 type Node struct {
+	locals
+
 	name    string
 	log     *slog.Logger
 	logs    *logqueue.Log
@@ -55,6 +57,9 @@ type Node struct {
 	stop     context.CancelFunc
 	stopping shutdownState
 }
+
+// locals is embedded under this name, so that it does not become an exported field.
+type locals = apptier.Locals
 
 // backend is the role-specific implementation of a Node: a member, an agentNode or an autoNode.
 type backend interface {

@@ -62,15 +62,15 @@ func (v *Value[T]) run(ctx context.Context, was notifiedState) {
 	defer close(v.changed)
 	defer v.tier.Unwatch(v.watcher, "", tiers.ScopeAny)
 	defer v.cancelDownload()
-	v.waitForChange(ctx, 0) // Bind has just read the value
+	defer v.passes.Wait()
+	wait := func(ctx context.Context, retryAfter time.Duration) { v.waitForChange(ctx, retryAfter, was) }
+	wait(ctx, 0) // Bind has just read the value
 	if ctx.Err() != nil {
 		return
 	}
-	loop := notify.Loop{Wait: v.waitForChange}
+	loop := notify.Loop{Wait: wait}
 	_ = loop.Run(ctx, func() (bool, error) { // ends only with ctx
-		reading, cancel := context.WithTimeout(ctx, v.timeUntilStale(readTimeout))
-		err := v.refresh(reading)
-		cancel()
+		err := v.refresh(ctx)
 		v.expire()
 		was = v.notifyChanges(was)
 		v.reportHealth(ctx)
@@ -82,7 +82,7 @@ func (v *Value[T]) run(ctx context.Context, was notifiedState) {
 func (v *Value[T]) pollInterval() time.Duration { return v.staleAfter() / 5 }
 
 // nextPollDelay returns the time until the next check that the value is current, with jitter to
-// spread the load of many clients. A check by one value of a Group covers the others, so the delay
+// spread the load of many clients. A check by one value of a node covers the others, so the delay
 // counts from the latest such check, whichever value made it.
 func (v *Value[T]) nextPollDelay() time.Duration {
 	earliest := v.pollInterval() * 3 / 4
@@ -107,12 +107,25 @@ func (v *Value[T]) timeUntilStale(otherwise time.Duration) time.Duration {
 
 // waitForChange blocks until the znode should be read again: its watch fires, the value is about to
 // become stale, or the poll interval passes. A non-zero retryAfter replaces the poll interval.
-func (v *Value[T]) waitForChange(ctx context.Context, retryAfter time.Duration) {
+// While it waits, the checks of other values can postpone the poll.
+func (v *Value[T]) waitForChange(ctx context.Context, retryAfter time.Duration, was notifiedState) {
 	timeout := retryAfter
 	if timeout == 0 {
 		timeout = v.nextPollDelay()
 	}
-	_ = v.watcher.wake.WaitFor(ctx, v.timeUntilStale(timeout)) // callers check ctx
+	v.timer.Reset(v.timeUntilStale(timeout))
+	defer v.timer.Stop()
+
+	v.mu.Lock()
+	v.idle = retryAfter == 0 && v.staging.canary == nil // a canary reports its health at each poll
+	v.notified = was
+	v.mu.Unlock()
+
+	_ = v.watcher.wake.Wait(ctx) // callers check ctx
+
+	v.mu.Lock()
+	v.idle = false
+	v.mu.Unlock()
 }
 
 // read reads the znode and updates the value. A missing znode is not an error.
@@ -298,7 +311,11 @@ type notifiedState struct {
 func (v *Value[T]) state() notifiedState {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	now := time.Now()
+	return v.stateAt(time.Now())
+}
+
+// stateAt is like state, but the caller must hold v.mu.
+func (v *Value[T]) stateAt(now time.Time) notifiedState {
 	problem, _ := v.known.errorState(v.path, now, v.staleAfter())
 	return notifiedState{v.generation, problem, v.isExpired(now)}
 }

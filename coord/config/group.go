@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -21,27 +20,23 @@ import (
 //	...
 //	if err := all.Ready(); err != nil { ... }
 //
-// The values of a Group share their freshness checks, which reduces the load on the cluster. A
-// Group is safe for concurrent use.
+// A Group is safe for concurrent use.
 type Group struct {
-	node  Node
-	plans *plans
+	node   Node
+	plans  *plans
+	checks *checks
 
 	snapshotting chan struct{} // semaphore: concurrent calls of Snapshot share one verification
-	polling      chan struct{} // semaphore: values that wake together share one read
 
 	mu       sync.Mutex
 	values   map[reporter]struct{} // the open values; guarded by mu
 	snapshot *Snapshot             // the most recent snapshot, or nil; guarded by mu
-	// confirmed holds the latest time that confirm has passed to the values. Guarded by mu.
-	confirmed map[tiers.Contract]time.Time
 }
 
 // reporter is the part of Value[T] that a Group uses, independent of T.
 type reporter interface {
 	Status() Status
 	Leave(ctx context.Context) error
-	confirm(c *tiers.Contract, asOf time.Time)
 	loadPointer() any
 	capture() capture
 	verify(c *capture, view *tiers.View, err error) error
@@ -49,9 +44,10 @@ type reporter interface {
 
 // NewGroup returns an empty Group whose values are read through node.
 func NewGroup(node Node) *Group {
-	return &Group{node: node, plans: newPlans(node), values: make(map[reporter]struct{}),
-		snapshotting: make(chan struct{}, 1), polling: make(chan struct{}, 1),
-		confirmed: make(map[tiers.Contract]time.Time)}
+	return &Group{
+		node: node, plans: newPlans(node), checks: checksOf(node),
+		snapshotting: make(chan struct{}, 1), values: make(map[reporter]struct{}),
+	}
 }
 
 // Tier implements [Node], so that a Group can be passed to [Bind].
@@ -66,26 +62,6 @@ func (g *Group) enter(v reporter) (leave func()) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		delete(g.values, v)
-	}
-}
-
-// minConfirmAdvance is how much newer than the previous confirmation another must be to justify a
-// pass over all values. While reads are stale or slow, every value polls, and a pass for each would
-// have quadratic cost. It is well below the shortest poll interval.
-const minConfirmAdvance = 100 * time.Millisecond
-
-// confirm records that the group's values were still current at the time asOf, so that they need
-// not poll separately. It skips values that have a pending change, and values on a tier whose
-// consistency guarantees differ from c. It does nothing unless asOf has advanced.
-func (g *Group) confirm(c *tiers.Contract, asOf time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if asOf.Sub(g.confirmed[*c]) < minConfirmAdvance {
-		return
-	}
-	g.confirmed[*c] = asOf
-	for v := range g.values {
-		v.confirm(c, asOf)
 	}
 }
 

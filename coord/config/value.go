@@ -29,17 +29,21 @@ type Value[T any] struct {
 	current     atomic.Pointer[T]
 	changed     notify.Signal // set and closed by run
 	subscribers subscribers[T]
-	watcher     *valueWatcher // receives watch events
-	staging     *stagedTier   // overlays staged releases on the tier
-	group       *Group        // nil if the value has no group; immutable after Bind
+	watcher     *valueWatcher  // receives watch events
+	staging     *stagedTier    // overlays staged releases on the tier
+	checks      *checks        // shared with the node's other values
+	timer       *time.Timer    // wakes run for its next check
+	passes      sync.WaitGroup // the passes of checks that run has started
 
 	mu             sync.Mutex
-	known          known        // guarded by mu
-	good           *T           // the last valid value, or the default; guarded by mu
-	preStage       *preStage[T] // nil unless a staged value is in use; guarded by mu
-	expired        *T           // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
-	generation     uint64       // counts stores to current; guarded by mu
-	lastDirectRead time.Time    // when the znode was last read directly; guarded by mu
+	known          known         // guarded by mu
+	good           *T            // the last valid value, or the default; guarded by mu
+	preStage       *preStage[T]  // nil unless a staged value is in use; guarded by mu
+	expired        *T            // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
+	generation     uint64        // counts stores to current; guarded by mu
+	lastDirectRead time.Time     // when the znode was last read directly; guarded by mu
+	idle           bool          // run is waiting, and a pass may postpone timer; guarded by mu
+	notified       notifiedState // the state that run last signaled, if idle is set; guarded by mu
 
 	// checked is the latest health check result for a rollout's new value, or nil. Only the run
 	// goroutine writes it.
@@ -95,7 +99,6 @@ func Bind[T any](
 	v.staging.metrics, v.staging.identities = v.metrics, v.identities
 	v.tier = v.staging
 	v.known.begun, v.known.due = time.Now(), true
-	v.group, _ = node.(*Group)
 	v.good = v.initialValue()
 	v.current.Store(v.good)
 	// Set the watch before the first read, so that no change is missed in between.
@@ -108,8 +111,11 @@ func Bind[T any](
 		return nil, wrapReadError("bind", err)
 	}
 	v.expire() // a saved state or an agent's cache can already be too old
-	if v.group != nil {
-		v.leave = v.group.enter(v)
+	v.timer = time.AfterFunc(v.pollInterval(), v.watcher.wake.Set)
+	v.checks = checksOf(node)
+	v.checks.add(v)
+	if g, ok := node.(*Group); ok {
+		v.leave = g.enter(v)
 	}
 	running, stop := context.WithCancel(context.Background())
 	v.stop = stop
@@ -157,6 +163,7 @@ const closeTimeout = time.Second
 // If this host is a canary, Close makes the rollout roll back; see [Value.Leave].
 func (v *Value[T]) Close() {
 	v.leave()
+	v.checks.remove(v)
 	v.subscribers.close()
 	v.stop()
 	<-v.done
