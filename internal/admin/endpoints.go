@@ -158,7 +158,7 @@ func (h *handler) table() []section {
 			{"PUT /v1/config/value", writeData, immediate, limited, audited, config((*confighttp.Handler).ServePut),
 				input{Single: "path message seen changed_zxid ttl", Body: true, Conditions: true, Hints: valueHints}, "Creates or updates a value."},
 			{"GET /v1/config/values", readData, longPoll, limited, unaudited, config((*confighttp.Handler).ServeValues),
-				input{Single: "path index wait"}, "Returns all values below a prefix."},
+				input{Single: "path index wait changes"}, "Returns all values below a prefix."},
 			{"GET /v1/config/log", readData, immediate, limited, unaudited, config((*confighttp.Handler).ServeLog),
 				input{Single: "path"}, "Lists the versions of a value."},
 			{"GET /v1/config/diff", readData, immediate, limited, unaudited, config((*confighttp.Handler).ServeDiff),

@@ -19,6 +19,7 @@ type storedVersion struct {
 	path     string
 	revision tiers.Revision // Size is that of the complete value
 	raw      []byte         // the value or its manifest; must not be modified
+	created  tiers.Zxid     // the Czxid of the znode; set only in a listing
 	label    string         // names the value in a diff
 	// staleness bounds the age of a version that was read without a quorum, and is otherwise 0.
 	staleness time.Duration

@@ -56,9 +56,10 @@ type indexCheck func(ctx context.Context, path string, index uint64) (current, d
 // pollKey identifies the long polls that get the same response. Reads have only the ACL identities
 // of Config.Node, which are equal for all requests.
 type pollKey struct {
-	path  string
-	scope tiers.Scope // distinguishes values from listings
-	index uint64
+	path     string
+	scope    tiers.Scope // distinguishes values from listings
+	index    uint64
+	dataOnly bool // the listing has the parameter changes=data
 }
 
 // request is a plain read or a long poll, of a value or a listing.
@@ -144,7 +145,9 @@ func (q *request) poll(ctx context.Context) (body, error) {
 	if err := context.Cause(ctx); err != nil {
 		return body{}, err
 	}
-	return q.h.reads.Do(ctx, pollKey{path: q.key.path, scope: q.key.scope}, longpoll.Work[body]{Read: q.share})
+	anyIndex := q.key
+	anyIndex.index = 0
+	return q.h.reads.Do(ctx, anyIndex, longpoll.Work[body]{Read: q.share})
 }
 
 // share prepares the response for a number of polls.
@@ -169,10 +172,24 @@ func (q *request) mustWait(ctx context.Context, _ int) (bool, error) {
 	return true, err
 }
 
+// changeWatcher receives the events of a shared wait.
+type changeWatcher interface {
+	tiers.Watcher
+	// WaitFor blocks until the index may have changed, or for the timeout. It fails if ctx is done.
+	WaitFor(ctx context.Context, timeout time.Duration) error
+}
+
 // waitForChange blocks until the index of the path differs from the clients'.
 func (q *request) waitForChange(ctx context.Context) error {
+	key, tier := q.key, q.h.cfg.Node.Tier()
+	var changed changeWatcher = notify.NewSignal()
+	isCurrent := q.isCurrent
+	if key.dataOnly {
+		w := q.h.newDataWatcher(key.path)
+		changed, isCurrent = w, w.isCurrent
+	}
+
 	// Set the watch before the first read, so that no change falls between them.
-	key, tier, changed := q.key, q.h.cfg.Node.Tier(), notify.NewSignal()
 	if err := tier.AddWatch(key.path, key.scope, changed); err != nil {
 		return err
 	}
@@ -180,7 +197,7 @@ func (q *request) waitForChange(ctx context.Context) error {
 
 	for first := true; ; first = false {
 		release := q.h.takeTurn(ctx)
-		current, disputed, err := q.isCurrent(ctx, key.path, key.index)
+		current, disputed, err := isCurrent(ctx, key.path, key.index)
 		release()
 		if err != nil {
 			return errCheckFailed
