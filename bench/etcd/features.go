@@ -49,7 +49,7 @@ func goFeatures(ctx context.Context, client *clientv3.Client, closeMember func()
 	}
 	// get returns the values, and the revision that last modified the first one.
 	get := func(path string, opts ...clientv3.OpOption) (values []string, revision int64, _ error) {
-		if feature.ReadsLocally(path) {
+		if feature.ReadsLocally(feature.Go, path) {
 			opts = append(opts, clientv3.WithSerializable())
 		}
 		r, err := client.Get(ctx, path, opts...)
@@ -159,7 +159,15 @@ func goFeatures(ctx context.Context, client *clientv3.Client, closeMember func()
 				return err
 			}, put(key, addr, clientv3.WithLease(session.Lease()))
 		},
+		// Like Strata's, a lookup also starts a watch.
 		Lookup: func(service string) (int, error) {
+			watching, stop := context.WithCancel(ctx)
+			defer stop()
+			created := <-client.Watch(watching, instanceKey(service, ""), clientv3.WithPrefix(),
+				clientv3.WithCreatedNotify())
+			if !created.Created {
+				return 0, fmt.Errorf("the watch of the service %s has not started", service)
+			}
 			addrs, _, err := get(instanceKey(service, ""), clientv3.WithPrefix())
 			return len(addrs), err
 		},

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -24,7 +23,7 @@ func (g gateway) features() *feature.Client {
 	sharedLease := sync.OnceValues(g.grant)
 	return &feature.Client{
 		Put: func(path, value string) error { return g.put(path, value, noLease) },
-		Get: g.get, List: g.list, Watch: g.watch, NewLock: g.newLock,
+		Get: g.get, List: g.list, NewLock: g.newLock,
 		Expire: func(path, value string) (func() error, error) {
 			lease, err := g.grant()
 			if err != nil {
@@ -40,6 +39,9 @@ func (g gateway) features() *feature.Client {
 			key := instanceKey(service, addr)
 			return func() error { return g.post("kv/deleterange", object{"key": []byte(key)}, nil) },
 				g.put(key, addr, lease)
+		},
+		RegisterWithTTL: func(service, addr string) (feature.Grant, error) {
+			return g.withLease(func(lease string) error { return g.put(instanceKey(service, addr), addr, lease) })
 		},
 		Lookup: func(service string) (int, error) {
 			addrs, err := g.list("/services/" + service)
@@ -59,7 +61,7 @@ func (g gateway) put(path, value, lease string) error {
 func (g gateway) read(key, end string) (values []string, _ error) {
 	var r struct{ Kvs []struct{ Value []byte } }
 	err := g.post("kv/range", object{
-		"key": []byte(key), "range_end": []byte(end), "serializable": feature.ReadsLocally(key),
+		"key": []byte(key), "range_end": []byte(end), "serializable": feature.ReadsLocally(feature.HTTP, key),
 	}, &r)
 	for _, kv := range r.Kvs {
 		values = append(values, string(kv.Value))
@@ -74,36 +76,6 @@ func (g gateway) get(path string) (string, error) {
 
 func (g gateway) list(dir string) ([]string, error) {
 	return g.read(dir+"/", clientv3.GetPrefixRangeEnd(dir+"/"))
-}
-
-// watch uses a stream, because etcd has no long polls.
-func (g gateway) watch(path string, report func(string)) error {
-	body, err := g.Open(http.MethodPost, "/v3/watch", object{"create_request": object{"key": []byte(path)}})
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	for stream := json.NewDecoder(body); ; {
-		var r struct {
-			Result struct {
-				Created bool
-				Events  []struct{ Kv struct{ Value []byte } }
-			}
-		}
-		if err := stream.Decode(&r); err != nil {
-			return err
-		}
-		if r.Result.Created {
-			value, err := g.get(path)
-			if err != nil {
-				return err
-			}
-			report(value)
-		}
-		for _, e := range r.Result.Events {
-			report(string(e.Kv.Value))
-		}
-	}
 }
 
 func (g gateway) grant() (string, error) {
@@ -121,15 +93,24 @@ func (g gateway) renew(lease string) error {
 	return err
 }
 
-// newLock reuses one lease for all grants of the contender.
-func (g gateway) newLock(path string) (func() (feature.Grant, error), error) {
+// withLease calls use with a new lease. Releasing the result revokes the lease, which deletes its
+// keys.
+func (g gateway) withLease(use func(lease string) error) (feature.Grant, error) {
 	lease, err := g.grant()
+	if err != nil {
+		return feature.Grant{}, err
+	}
+	return feature.Grant{
+		Release: func() error { return g.post("lease/revoke", object{"ID": lease}, nil) },
+		Renew:   func() error { return g.renew(lease) },
+	}, use(lease)
+}
+
+// newLock uses a lease for each grant, as Strata's HTTP API uses a session.
+func (g gateway) newLock(path string) (func() (feature.Grant, error), error) {
 	return func() (feature.Grant, error) {
-		var held struct{ Key []byte }
-		err := g.post("lock/lock", object{"name": []byte(path), "lease": lease}, &held)
-		return feature.Grant{
-			Release: func() error { return g.post("lock/unlock", object{"key": held.Key}, nil) },
-			Renew:   func() error { return g.renew(lease) },
-		}, err
-	}, err
+		return g.withLease(func(lease string) error {
+			return g.post("lock/lock", object{"name": []byte(path), "lease": lease}, nil)
+		})
+	}, nil
 }

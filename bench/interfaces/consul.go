@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,12 +24,12 @@ func openConsul(ctx context.Context, i feature.Interface, spec feature.Spec) (*f
 	case feature.Commands:
 		return consulCommands(ctx, spec), nil
 	}
-	c := consul{feature.NewAPI(ctx, spec.HTTP)}
+	c := consul{feature.NewAPI(ctx, spec.HTTP), i}
 	return &feature.Client{
 		Put:    func(path, value string) error { return c.mustPut(path, "", value) },
 		Create: func(path, value string) error { return c.mustPut(path, "?cas=0", value) },
 		Get: func(path string) (string, error) {
-			e, err := c.get(path, consistency(path))
+			e, err := c.get(path, c.consistency(path))
 			return string(e.Value), err
 		},
 		Increment: func(path string) (int64, error) { return c.increment(ctx, path) },
@@ -36,12 +37,15 @@ func openConsul(ctx context.Context, i feature.Interface, spec feature.Spec) (*f
 			_, err := c.register(service, addr)
 			return err
 		},
-		PutAll: c.putAll, Expire: c.expire, List: c.list, Watch: c.watch, Bind: c.watch,
-		NewLock: c.newLock, Register: c.register, Lookup: c.lookup,
+		PutAll: c.putAll, Expire: c.expire, List: c.list, Watch: c.watch, Bind: c.watch, WatchList: c.watchList,
+		NewLock: c.newLock, Register: c.register, RegisterWithTTL: c.registerWithTTL, Lookup: c.lookup,
 	}, nil
 }
 
-type consul struct{ feature.API }
+type consul struct {
+	feature.API
+	via feature.Interface
+}
 
 type consulEntry struct {
 	Value       []byte
@@ -49,8 +53,8 @@ type consulEntry struct {
 	Session     string
 }
 
-func consistency(path string) string {
-	if feature.ReadsLocally(path) {
+func (c consul) consistency(path string) string {
+	if feature.ReadsLocally(c.via, path) {
 		return "?stale"
 	}
 	return "?consistent"
@@ -89,7 +93,7 @@ func (c consul) get(path, query string) (consulEntry, error) {
 
 func (c consul) list(dir string) (values []string, _ error) {
 	var entries []struct{ Value []byte }
-	err := c.Call(http.MethodGet, "/v1/kv"+dir+"/"+consistency(dir)+"&recurse", "", &entries)
+	err := c.Call(http.MethodGet, "/v1/kv"+dir+"/"+c.consistency(dir)+"&recurse", "", &entries)
 	for _, e := range entries {
 		values = append(values, string(e.Value))
 	}
@@ -99,7 +103,7 @@ func (c consul) list(dir string) (values []string, _ error) {
 // next waits for a change after index. No watch needs a linearizable read.
 func (c consul) next(path string, index int64) (consulEntry, error) {
 	query := "?index=" + strconv.FormatInt(index, 10)
-	if feature.ReadsLocally(path) {
+	if feature.IsConfig(path) {
 		query += "&stale"
 	}
 	return c.get(path, query)
@@ -110,6 +114,21 @@ func (c consul) watch(path string, report func(string)) (err error) {
 		if e, err = c.next(path, e.ModifyIndex); err != nil {
 			return err
 		}
+	}
+}
+
+// watchList derives each index from the entries, because the workload deletes none.
+func (c consul) watchList(dir string, report func(int)) error {
+	for index := int64(0); ; {
+		var entries []consulEntry
+		url := fmt.Sprintf("/v1/kv%s/%s&recurse&index=%d", dir, c.consistency(dir), index)
+		if err := c.Call(http.MethodGet, url, "", &entries); err != nil {
+			return err
+		}
+		for _, e := range entries {
+			index = max(index, e.ModifyIndex)
+		}
+		report(len(entries))
 	}
 }
 
@@ -125,7 +144,8 @@ func (c consul) increment(ctx context.Context, path string) (int64, error) {
 // newSession creates a session that outlasts the run. behavior applies to its keys when it expires.
 func (c consul) newSession(behavior string) (id string, renew func() error, err error) {
 	var s struct{ ID string }
-	err = c.Call(http.MethodPut, "/v1/session/create", object{"TTL": "10m", "Behavior": behavior}, &s)
+	settings := object{"TTL": "10m", "Behavior": behavior, "LockDelay": "0s"}
+	err = c.Call(http.MethodPut, "/v1/session/create", settings, &s)
 	return s.ID, func() error { return c.Call(http.MethodPut, "/v1/session/renew/"+s.ID, "", nil) }, err
 }
 
@@ -137,25 +157,41 @@ func (c consul) expire(path, value string) (func() error, error) {
 	return renew, c.mustPut(path, "?acquire="+session, value)
 }
 
-// newLock reuses one session for all grants of the contender.
+// newLock follows Strata's use of sessions: a Go contender has one for all its grants, and an HTTP
+// contender has one for each grant.
 func (c consul) newLock(path string) (func() (feature.Grant, error), error) {
-	session, renew, err := c.newSession("release")
-	release := func() error { return c.mustPut(path, "?release="+session, "") }
-	return func() (feature.Grant, error) {
-		for {
-			held, err := c.put(path, "?acquire="+session, "")
-			if held || err != nil {
-				return feature.Grant{Release: release, Renew: renew}, err
-			}
-			e, err := c.next(path, 0)
-			for err == nil && e.Session != "" {
-				e, err = c.next(path, e.ModifyIndex)
-			}
+	if c.via == feature.HTTP {
+		return func() (feature.Grant, error) {
+			session, renew, err := c.newSession("release")
 			if err != nil {
 				return feature.Grant{}, err
 			}
-		}
+			destroy := func() error { return c.Call(http.MethodPut, "/v1/session/destroy/"+session, "", nil) }
+			return feature.Grant{Release: destroy, Renew: renew}, c.acquire(path, session)
+		}, nil
+	}
+	session, _, err := c.newSession("release")
+	release := func() error { return c.mustPut(path, "?release="+session, "") }
+	return func() (feature.Grant, error) {
+		return feature.Grant{Release: release}, c.acquire(path, session)
 	}, err
+}
+
+// acquire waits until the session holds the lock.
+func (c consul) acquire(path, session string) error {
+	for {
+		held, err := c.put(path, "?acquire="+session, "")
+		if held || err != nil {
+			return err
+		}
+		e, err := c.next(path, 0)
+		for err == nil && e.Session != "" {
+			e, err = c.next(path, e.ModifyIndex)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // register writes to the catalog, which spares Consul the work of the instance's own agent.
@@ -172,6 +208,24 @@ func (c consul) register(service, addr string) (deregister func() error, err err
 	instance := object{"Node": node, "Address": host, "Service": object{"Service": service, "Port": port}}
 	return func() error { return c.Call(http.MethodPut, "/v1/catalog/deregister", object{"Node": node}, nil) },
 		c.Call(http.MethodPut, "/v1/catalog/register", instance, nil)
+}
+
+// registerWithTTL registers a service with a TTL check at the server's own agent.
+func (c consul) registerWithTTL(service, addr string) (feature.Grant, error) {
+	instance, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return feature.Grant{}, err
+	}
+	id := fmt.Sprint(service, "-", instance.Port())
+	put := func(path string, body any) error { return c.Call(http.MethodPut, "/v1/agent/"+path, body, nil) }
+	grant := feature.Grant{
+		Release: func() error { return put("service/deregister/"+id, "") },
+		Renew:   func() error { return put("check/pass/service:"+id, "") },
+	}
+	return grant, put("service/register", object{
+		"ID": id, "Name": service, "Address": instance.Addr(), "Port": instance.Port(),
+		"Check": object{"TTL": "10m", "Status": "passing"},
+	})
 }
 
 func (c consul) lookup(service string) (int, error) {

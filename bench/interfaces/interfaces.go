@@ -30,7 +30,7 @@ const Usage = `Flags of interfaces:
   -only TEXT       measure only the rows whose name contains TEXT, such as http or lock; separate
                    alternatives with commas
   -systems LIST    measure only these of strata, etcd and consul
-  -quick           take one sample of each row, at its small size
+  -quick           take one brief sample of each row, at its small size
 Only a run without these flags writes INTERFACES.md. The others print their tables.
 `
 

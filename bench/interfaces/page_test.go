@@ -41,6 +41,7 @@ func TestRatioComparesWithBestPeerAndMarksLosses(t *testing.T) {
 func TestResultsShowCostsGrowthLossesAndFailures(t *testing.T) {
 	counted := costs(3, 1, 8)
 	counted.Counted, counted.Trips, counted.Bytes = true, 2, 2048
+	counted.Samples, counted.Spread = 2, 0.034
 	dnsRow := feature.Row{Interface: feature.DNS, Name: "one", Title: "Resolve", Small: 1}
 	got := formatResults([]line{
 		{putRow, 10, map[string]cell{"strata": counted, "etcd": costs(4, 4, 2)}},
@@ -53,7 +54,7 @@ func TestResultsShowCostsGrowthLossesAndFailures(t *testing.T) {
 		"Its latency is higher than the best peer's in 2.",
 		"The worst CPU ratios: `dns-one`; `http-put` with 1,000 keys.",
 		"## HTTP",
-		"| `http-put`: Write | 10 keys | 4 ms (25%) | 8 ms (50%) | – | 0.50× |  | 8 ms / 2 ms / – | **4.00× loss** | 2 / – / – | 2 KiB / – / – |",
+		"| `http-put`: Write | 10 keys | 4 ms ±3% (25%) | 8 ms (50%) | – | 0.50× |  | 8 ms / 2 ms / – | **4.00× loss** | 2 / – / – | 2 KiB / – / – |",
 		"|  | 1,000 keys | 12 ms (25%) | 8 ms (50%) | failed | **1.50× loss** | 3× | 1 ms / 2 ms / failed | 0.50× |  |  |",
 		"## DNS",
 		"| `dns-one`: Resolve |  | failed | – | 2 ms | **loss** |  | failed / – / 2 ms | **loss** |  |  |",

@@ -31,7 +31,7 @@ const (
 type Spec struct {
 	System, Row   string
 	Size          int
-	Quick         bool     // take one sample
+	Quick         bool     // take one brief sample
 	Go, HTTP, DNS string   // the server's address for each interface
 	PIDs          []int    // the servers; empty if the row runs a lone member
 	Program       string   // the system's command-line client
@@ -60,6 +60,8 @@ type Client struct {
 	// Watch reports the current value and each change. It returns when the client is closed. Bind is
 	// the system's equivalent for a configuration value.
 	Watch, Bind func(path string, report func(value string)) error
+	// WatchList is like Watch, but reports the number of values in a directory.
+	WatchList func(dir string, report func(values int)) error
 	// Increment adds 1 to a counter, and returns the sum.
 	Increment func(path string) (int64, error)
 	// NewLock prepares one contender. Its function waits for the lock.
@@ -68,6 +70,8 @@ type Client struct {
 	// AddInstance stores an instance that outlives the client.
 	AddInstance func(service, addr string) error
 	Register    func(service, addr string) (deregister func() error, err error)
+	// RegisterWithTTL registers an instance that has its own TTL.
+	RegisterWithTTL func(service, addr string) (Grant, error)
 	// Lookup returns the number of available instances, and Resolve the first address record.
 	Lookup  func(service string) (int, error)
 	Resolve func(service string) (string, error)
@@ -83,11 +87,15 @@ type Client struct {
 	Sync func(dir, file string) (*exec.Cmd, error)
 }
 
-// Grant is a held lock. Only HTTP clients need to set Renew.
+// Grant is a held lock or a registration. Only HTTP clients need to set Renew.
 type Grant struct{ Release, Renew func() error }
 
-// ReadsLocally reports whether Strata's default routes let a follower serve a read of path from its
-// replica. The peers then do so too, and otherwise read linearizably.
-func ReadsLocally(path string) bool {
-	return strings.HasPrefix(path, "/config/") || strings.HasPrefix(path, "/services/")
+// IsConfig reports whether path is on Strata's default route for configuration.
+func IsConfig(path string) bool { return strings.HasPrefix(path, readonly+"/") }
+
+// ReadsLocally reports whether Strata's default routes let a follower serve a read of path through
+// the interface i from its replica. The peers then do so too, and otherwise read linearizably. The
+// HTTP API confirms configuration values with a quorum.
+func ReadsLocally(i Interface, path string) bool {
+	return IsConfig(path) && i != HTTP || strings.HasPrefix(path, eventual+"/")
 }

@@ -42,23 +42,41 @@ func (t *trial) newLocks(paths []string) ([]func() (Grant, error), error) {
 	})
 }
 
-func renewLock(t *trial) (operation, error) {
+// holdLocks acquires Size locks until the execution ends.
+func (t *trial) holdLocks() ([]Grant, error) {
 	acquire, err := t.newLocks(keys(t.dir("/locks"), t.Size))
 	if err != nil {
-		return operation{}, err
+		return nil, err
 	}
+	return t.hold(func(i int) (Grant, error) { return acquire[i]() })
+}
+
+// hold obtains Size grants, and releases them when the execution ends.
+func (t *trial) hold(obtain func(i int) (Grant, error)) ([]Grant, error) {
 	grants := make([]Grant, t.Size)
-	err = parallel(t.Size, 32, func(i int) (err error) {
-		grants[i], err = acquire[i]()
+	err := parallel(t.Size, 32, func(i int) (err error) {
+		grants[i], err = obtain(i)
 		return err
 	})
 	if err != nil {
-		return operation{}, err
+		return nil, err
 	}
 	t.cleanups = append(t.cleanups, func() error {
 		return parallel(t.Size, 32, func(i int) error { return grants[i].Release() })
 	})
-	return operation{do: func() error { return grants[t.next()%t.Size].Renew() }}, nil
+	return grants, nil
+}
+
+func renewLock(t *trial) (operation, error) {
+	grants, err := t.holdLocks()
+	return operation{do: func() error { return grants[t.next()%t.Size].Renew() }}, err
+}
+
+func renewLocks(t *trial) (operation, error) {
+	grants, err := t.holdLocks()
+	return operation{items: t.Size, do: func() error {
+		return parallel(t.Size, t.Size, func(i int) error { return grants[i].Renew() })
+	}}, err
 }
 
 // increment checks that the callers receive consecutive sums.

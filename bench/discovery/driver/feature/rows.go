@@ -28,8 +28,12 @@ type Trait int
 const (
 	// Starts means that the workload starts a lone member itself.
 	Starts Trait = 1 << iota
-	// Idle means that the operation is a second of waiting, which has no latency.
+	// Idle means that the operation is a second of waiting, which has no latency. Only the client's
+	// CPU time counts.
 	Idle
+	// Waits means that the operation mostly waits in some system, so the CPU time that the processes
+	// would have used anyway is subtracted.
+	Waits
 	// Residue means that the workload leaves background work, so later rows need new clusters.
 	Residue
 	// Uncounted means that round trips and traffic are not counted.
@@ -79,23 +83,26 @@ var Rows = []Row{
 	{Go, "lock", "Acquire and release one lock", 1, "callers", all, lock(shared), 0},
 	{Go, "counter", "Increment one counter", 1, "callers", all, increment, 0},
 	{Go, "eventual-put", "Write a value on an eventual route", 1, "callers", all, putEventual, 0},
-	{Go, "eventual-create", "Create a key on an eventual route", 1, "callers", all, createEventual, 0},
-	{Go, "register", "Register and deregister an instance", 10, "instances", all, register, 0},
-	{Go, "lookup", "Load a service's instances", 10, "instances", all, lookup, 0},
+	{Go, "eventual-create", "Create a key on an eventual route", 1, "callers", all, createEventual, Residue},
+	{Go, "register", "Register and deregister an instance", 10, "instances", all, register, Waits},
+	{Go, "lookup", "Load a service's instances, and start to watch them", 10, "instances", all, lookup, 0},
 	{Go, "transport", "Call an instance through `discovery.Transport`", 10, "instances", onlyStrata, call, Uncounted},
 	{Go, "idle", "Follow configuration values for an idle second", 10, "values", all, idleValues, Idle},
 
 	{HTTP, "put", "Write a value", 100, "bytes", all, put, 0},
 	{HTTP, "get", "Read a value linearizably", 100, "bytes", all, get(strong), 0},
-	{HTTP, "history", "Read a configuration value", 1, "versions", all, getChanged, 0},
-	{HTTP, "list", "List configuration values", 50, "keys", all, list(readonly), 0},
-	{HTTP, "lock", "Acquire and release the caller's own lock", 1, "callers", all, lock(separate), 0},
+	{HTTP, "history", "Read a configuration value linearizably", 1, "versions", all, getChanged, 0},
+	{HTTP, "list", "List configuration values linearizably", 50, "keys", all, list(readonly), 0},
+	{HTTP, "lock", "Acquire and release the caller's own lock, with a new session", 1, "callers", all, lock(separate), 0},
 	{HTTP, "renew", "Renew a lock", 1, "locks", all, renewLock, 0},
+	{HTTP, "renew-concurrent", "Renew the caller's own lock, with 50 callers", 50, "", all, renewLocks, 0},
 	{HTTP, "expiring", "Write a new expiring value", 100, "bytes", all, expire, 0},
 	{HTTP, "expiring-renew", "Renew an expiring value", 10, "values", all, renewValue, 0},
-	{HTTP, "register", "Register and deregister an instance", 10, "instances", all, register, 0},
+	{HTTP, "expiring-polled", "Renew an expiring value beside ten polls of its directory", 10, "values", withConsul, renewPolled, Residue},
+	{HTTP, "register", "Register and deregister an instance", 10, "instances", all, register, Waits},
+	{HTTP, "register-renew", "Renew a registration", 1, "instances", all, renewInstance, 0},
 	{HTTP, "lookup", "List a service's instances", 10, "instances", all, lookup, 0},
-	{HTTP, "polls", "Deliver a change to a long poll", 100, "polls", all, watchAll, Uncounted | Residue},
+	{HTTP, "polls", "Deliver a change to a long poll", 100, "polls", withConsul, watchAll, Uncounted | Residue},
 
 	{DNS, "instances", "Resolve one service", 10, "instances", withConsul, resolveOne, Uncounted},
 	{DNS, "services", "Resolve each service in turn", 50, "services", withConsul, resolveEach, Uncounted | Residue},

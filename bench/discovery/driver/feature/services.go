@@ -75,6 +75,18 @@ func register(t *trial) (operation, error) {
 	}, t.addService()
 }
 
+func renewInstance(t *trial) (operation, error) {
+	service := t.name() + "-" + strconv.Itoa(t.next())
+	grants, err := t.hold(func(i int) (Grant, error) { return t.RegisterWithTTL(service, instanceAddr(i)) })
+	if err != nil {
+		return operation{}, err
+	}
+	check := func() error {
+		return t.until(func() error { return expectInstances(t.Client, service, t.Size) })
+	}
+	return operation{do: func() error { return grants[t.next()%t.Size].Renew() }, check: check}, check()
+}
+
 func (t *trial) resolve(service string) error {
 	got, err := t.Resolve(service)
 	return expect("address of "+service, got, instanceHost, err)
@@ -107,7 +119,10 @@ func idleServices(t *trial) (operation, error) {
 		_, err := t.Follow(services[i])
 		return err
 	})
-	return t.idle(func() error { return expectInstances(t.Client, services[0], 1) }), err
+	if err != nil {
+		return operation{}, err
+	}
+	return t.idle(func() error { return expectInstances(t.Client, services[0], 1) })
 }
 
 // call runs the instances in the driver, and counts the connections that they accept.

@@ -22,7 +22,7 @@ func (t *trial) countTraffic(ctx context.Context, r *Result) (err error) {
 	}
 
 	return t.execute(ctx, spec, func(op operation) error {
-		counted, err := t.sample(op, &p)
+		counted, err := t.sample(op, &p, briefTime)
 		if err != nil {
 			return fmt.Errorf("count the round trips: %w", err)
 		}

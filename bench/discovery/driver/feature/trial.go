@@ -16,12 +16,15 @@ import (
 )
 
 const (
-	// A trial takes up to maxSamples samples, but begins none after samplingLimit. The first is the
-	// warm-up, unless it is the only one.
-	maxSamples    = 4
-	samplingLimit = 2500 * time.Millisecond
-	// sampleTime is the time for which a sample repeats the operation.
-	sampleTime = 100 * time.Millisecond
+	// sampleTime is the time for which a sample repeats the operation. The warm-up and the count of
+	// the traffic need only briefTime.
+	sampleTime, briefTime = time.Second, 100 * time.Millisecond
+	// A trial takes minSamples samples, and a further one if their spread exceeds maxSpread, so that
+	// the median excludes an outlier. It begins none after samplingLimit. These limits keep a run of
+	// all rows below a quarter of an hour.
+	minSamples, maxSamples = 2, 3
+	maxSpread              = 0.1
+	samplingLimit          = 4 * time.Second
 
 	// The processes are quiet if they use less than a fifth of a core during quietTime.
 	quietTime   = 20 * time.Millisecond
@@ -32,7 +35,9 @@ const (
 type Result struct {
 	Servers, Client float64 // CPU time
 	Latency         float64
-	Counted         bool // Trips and Bytes are set
+	Samples         int
+	Spread          float64 // half the range of the samples' CPU times, as a fraction of their median
+	Counted         bool    // Trips and Bytes are set
 	Trips, Bytes    float64
 	Events          float64 // the number of EventName, if that is set
 	EventName       string
@@ -47,7 +52,7 @@ type operation struct {
 	do func() error
 	// items divides the costs of do, except its latency.
 	items int
-	// before prepares each call of do, and is not measured. A sample then has only one call.
+	// before prepares each call of do, and is not measured.
 	before func() error
 	// check confirms the effects of do after each sample, and is not measured.
 	check func() error
@@ -66,6 +71,7 @@ type trial struct {
 	ctx  context.Context // canceled when the current execution ends
 
 	loaded   bool         // the first execution has stored the workload's data
+	idleRate usage        // the CPU time of one idle second, which the samples exclude
 	serial   atomic.Int64 // makes names and values unique
 	helper   int          // the PID of a running command or lone member, or 0
 	cleanups []func() error
@@ -133,70 +139,152 @@ func (c *Client) close() error {
 	return c.Close()
 }
 
-// measure returns the sample with the median CPU time, and the median latency of all samples.
+// measure warms the operation up, and summarizes its samples.
 func (t *trial) measure(op operation) (Result, error) {
+	if t.row.Has(Waits) {
+		if err := t.measureIdleRate(); err != nil {
+			return Result{}, err
+		}
+	}
+
+	began := time.Now()
+	warmUp, err := t.sample(op, new(proxy), briefTime)
+	if err != nil || t.Quick {
+		return warmUp, err
+	}
 	var samples []Result
-	for began := time.Now(); len(samples) < maxSamples && time.Since(began) < samplingLimit; {
-		r, err := t.sample(op, new(proxy))
-		if err != nil || t.Quick {
+	preparesSlowly := op.before != nil && time.Since(began) >= sampleTime
+	if preparesSlowly || warmUp.Latency >= sampleTime.Seconds() { // the one call is too costly to discard
+		samples = append(samples, warmUp)
+	} else {
+		began = time.Now()
+	}
+
+	for needsSample(samples) && time.Since(began) < samplingLimit {
+		r, err := t.sample(op, new(proxy), sampleTime)
+		if err != nil {
 			return r, err
 		}
 		samples = append(samples, r)
 	}
-	if len(samples) > 1 {
-		samples = samples[1:]
-	}
-
-	middle := (len(samples) - 1) / 2
-	slices.SortFunc(samples, func(a, b Result) int { return cmp.Compare(a.Latency, b.Latency) })
-	latency := samples[middle].Latency
-	slices.SortFunc(samples, func(a, b Result) int { return cmp.Compare(a.CPU(), b.CPU()) })
-	samples[middle].Latency = latency
-	return samples[middle], nil
+	return summarize(samples), nil
 }
 
-// sample repeats the operation for sampleTime. It measures from one quiet moment to the next, so
-// that the costs include work after a response, such as replication or a client's next long poll.
-func (t *trial) sample(op operation, p *proxy) (Result, error) {
+func needsSample(samples []Result) bool {
+	return len(samples) < minSamples || len(samples) < maxSamples && summarize(samples).Spread > maxSpread
+}
+
+// summarize returns the medians of at least one sample, and the spread of their CPU times.
+func summarize(samples []Result) Result {
+	n := len(samples)
+	sorted := func(key func(Result) float64) []Result {
+		return slices.SortedFunc(slices.Values(samples), func(a, b Result) int {
+			return cmp.Compare(key(a), key(b))
+		})
+	}
+	byCPU, byLatency := sorted(Result.CPU), sorted(func(r Result) float64 { return r.Latency })
+	low, high := byCPU[(n-1)/2], byCPU[n/2]
+	r := Result{
+		Servers: (low.Servers + high.Servers) / 2,
+		Client:  (low.Client + high.Client) / 2,
+		Latency: (byLatency[(n-1)/2].Latency + byLatency[n/2].Latency) / 2,
+		Events:  (low.Events + high.Events) / 2, EventName: low.EventName,
+		Samples: n,
+	}
+	if r.CPU() > 0 {
+		r.Spread = (byCPU[n-1].CPU() - byCPU[0].CPU()) / 2 / r.CPU()
+	}
+	return r
+}
+
+// measureIdleRate sets t.idleRate.
+func (t *trial) measureIdleRate() error {
+	first, err := t.settle()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := burst.Sleep(t.ctx, sampleTime); err != nil {
+		return err
+	}
+	last, err := t.usage()
+	t.idleRate = last.minus(first).times(1 / time.Since(began).Seconds())
+	return err
+}
+
+// totals are the costs of the calls in one sample.
+type totals struct {
+	calls                int
+	cpu                  usage
+	latency              time.Duration
+	trips, bytes, events int64
+}
+
+// sample repeats the operation, including its preparation, for the given time.
+func (t *trial) sample(op operation, p *proxy, length time.Duration) (Result, error) {
 	if op.events == nil {
 		op.events = func() int64 { return 0 }
 	}
-	if op.before != nil {
-		if err := op.before(); err != nil {
+	var sum totals
+	for began := time.Now(); sum.calls == 0 || time.Since(began) < length; {
+		repeatFor := length
+		if op.before != nil {
+			repeatFor = 0
+			if err := op.before(); err != nil {
+				return Result{}, err
+			}
+		}
+		if err := t.repeat(op, p, repeatFor, &sum); err != nil {
 			return Result{}, err
 		}
 	}
+
+	n := float64(sum.calls * op.items)
+	r := Result{
+		Servers: max(0, sum.cpu.servers.Seconds()) / n,
+		Client:  max(0, sum.cpu.client.Seconds()) / n,
+		Latency: sum.latency.Seconds() / float64(sum.calls),
+		Samples: 1,
+		Trips:   float64(sum.trips) / n,
+		Bytes:   float64(sum.bytes) / n,
+		Events:  float64(sum.events) / n, EventName: op.eventName,
+	}
+	if t.row.Has(Idle) { // the variation of idle servers exceeds what one client adds
+		r.Servers = 0
+	}
+	if op.check != nil {
+		return r, op.check()
+	}
+	return r, nil
+}
+
+// repeat calls op.do at least once and for the given time, and adds the costs to sum. It measures
+// from one quiet moment to the next, so that they include work after a response, such as replication
+// or a client's next long poll.
+func (t *trial) repeat(op operation, p *proxy, length time.Duration, sum *totals) error {
 	first, err := t.settle()
 	if err != nil {
-		return Result{}, err
+		return err
 	}
 
 	events, trips, bytes := op.events(), p.trips.Load(), p.bytes.Load()
 	began := time.Now()
-	calls := 0
-	for calls == 0 || op.before == nil && time.Since(began) < sampleTime {
+	for again := true; again; again = time.Since(began) < length {
 		if err := op.do(); err != nil {
-			return Result{}, err
+			return err
 		}
-		calls++
+		sum.calls++
 	}
-	took := time.Since(began)
-	events = op.events() - events
-	last, err := t.settle()
+	sum.latency += time.Since(began)
+	sum.events += op.events() - events
 
-	n := float64(calls * op.items)
-	r := Result{
-		Servers: (last.servers - first.servers).Seconds() / n,
-		Client:  (last.client - first.client).Seconds() / n,
-		Latency: took.Seconds() / float64(calls),
-		Trips:   float64(p.trips.Load()-trips) / n,
-		Bytes:   float64(p.bytes.Load()-bytes) / n,
-		Events:  float64(events) / n, EventName: op.eventName,
-	}
-	if err == nil && op.check != nil {
-		err = op.check()
-	}
-	return r, err
+	last, err := t.settle()
+	used := last.minus(first).minus(t.idleRate.times(time.Since(began).Seconds()))
+	sum.cpu.servers += used.servers
+	sum.cpu.client += used.client
+	sum.trips += p.trips.Load() - trips
+	sum.bytes += p.bytes.Load() - bytes
+	return err
 }
 
 // settle waits until the processes are quiet, or for settleLimit, and returns their CPU time.

@@ -47,3 +47,38 @@ func TestRunFailsIfAnOperationReturnsNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestSummaryHasMediansAndSpread(t *testing.T) {
+	sample := func(servers, client, latency float64) Result {
+		return Result{Servers: servers, Client: client, Latency: latency}
+	}
+	for name, test := range map[string]struct {
+		samples   []Result
+		want      Result
+		needsMore bool
+	}{
+		"one": {
+			[]Result{sample(3, 1, 5)},
+			Result{Servers: 3, Client: 1, Latency: 5, Samples: 1}, true,
+		},
+		"two that agree": {
+			[]Result{sample(14, 3, 2), sample(14, 1, 4)},
+			Result{Servers: 14, Client: 2, Latency: 3, Samples: 2, Spread: 0.0625}, false,
+		},
+		"two that differ": {
+			[]Result{sample(3, 0, 2), sample(5, 0, 2)},
+			Result{Servers: 4, Latency: 2, Samples: 2, Spread: 0.25}, true,
+		},
+		"three with an outlier": {
+			[]Result{sample(3, 0, 2), sample(11, 0, 1), sample(3, 1, 9)},
+			Result{Servers: 3, Client: 1, Latency: 2, Samples: 3, Spread: 1}, false,
+		},
+	} {
+		if got := summarize(test.samples); got != test.want {
+			t.Errorf("%s: summary = %+v, want %+v", name, got, test.want)
+		}
+		if got := needsSample(test.samples); got != test.needsMore {
+			t.Errorf("%s: needsSample = %v, want %v", name, got, test.needsMore)
+		}
+	}
+}

@@ -11,6 +11,14 @@ import (
 // usage is the CPU time that the measured processes have used since they started.
 type usage struct{ servers, client time.Duration }
 
+func (u usage) minus(other usage) usage {
+	return usage{u.servers - other.servers, u.client - other.client}
+}
+
+func (u usage) times(factor float64) usage {
+	return usage{time.Duration(float64(u.servers) * factor), time.Duration(float64(u.client) * factor)}
+}
+
 // usage reads the CPU clocks. In a row of commands, the client is the driver's child processes, and
 // otherwise the driver. An embedded member therefore counts as the client.
 func (t *trial) usage() (u usage, err error) {

@@ -145,8 +145,35 @@ func expire(t *trial) (operation, error) {
 	}), nil
 }
 
-func renewValue(t *trial) (operation, error) {
-	paths := keys(t.dir(strong)+"/"+strconv.Itoa(t.next()), t.Size)
+func renewValue(t *trial) (operation, error) { return t.renewals(t.newDir()) }
+
+// renewPolled checks that the polls receive a new value, so that they cannot have stopped.
+func renewPolled(t *trial) (operation, error) {
+	const polls = 10
+	dir := t.newDir()
+	op, err := t.renewals(dir)
+	if err != nil {
+		return op, err
+	}
+	await, err := t.watch(slices.Repeat([]string{dir}, polls), func(dir string, report func(string)) error {
+		return t.WatchList(dir, func(values int) { report(strconv.Itoa(values)) })
+	})
+	values := t.Size
+	op.check = func() error {
+		if _, err := t.Expire(dir+"/"+keyName(values), stored); err != nil {
+			return err
+		}
+		values++
+		return await(strconv.Itoa(values), polls)
+	}
+	return op, err
+}
+
+func (t *trial) newDir() string { return t.dir(strong) + "/" + strconv.Itoa(t.next()) }
+
+// renewals is an operation that renews each of Size expiring values in turn.
+func (t *trial) renewals(dir string) (operation, error) {
+	paths := keys(dir, t.Size)
 	renew := make([]func() error, t.Size)
 	err := parallel(t.Size, 32, func(i int) (err error) {
 		renew[i], err = t.Expire(paths[i], stored)

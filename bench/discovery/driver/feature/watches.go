@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 )
 
-// idleSeconds is the length of an idle measurement.
-const idleSeconds = 5
+// idleSeconds is the length of an idle sample, which must include work that recurs every second.
+const idleSeconds = 2
 
 // watch starts one watcher per element of paths. Its function waits until n watchers have received
 // a value, and fails if any watcher has failed.
@@ -87,15 +87,18 @@ func watchAll(t *trial) (operation, error) {
 }
 
 // idle is an operation that waits. check confirms that the watchers still work.
-func (t *trial) idle(check func() error) operation {
-	return operation{
-		before: func() error { return burst.Sleep(t.ctx, time.Second) },
-		do:     func() error { return burst.Sleep(t.ctx, idleSeconds*time.Second) },
-		check:  check, items: idleSeconds, events: wakeUps, eventName: "wake-ups",
+func (t *trial) idle(check func() error) (operation, error) {
+	op := operation{
+		do:    func() error { return burst.Sleep(t.ctx, idleSeconds*time.Second) },
+		check: check, items: idleSeconds, events: wakeUps, eventName: "wake-ups",
 	}
+	return op, burst.Sleep(t.ctx, time.Second) // the watchers finish starting
 }
 
 func idleValues(t *trial) (operation, error) {
 	change, err := t.deliver(keys(t.dir(readonly), t.Size), 1, t.Bind)
-	return t.idle(change.do), err
+	if err != nil {
+		return operation{}, err
+	}
+	return t.idle(change.do)
 }
