@@ -424,6 +424,14 @@ paths:
             while the prefix does not exist.
           schema: {type: integer, format: int64, minimum: 0}
         - {$ref: "#/components/parameters/wait"}
+        - name: changes
+          in: query
+          description: >-
+            With the value data, the index changes only if the list of paths changes, or if a value
+            gets other data or is created again. A write of the same data, such as the renewal of an
+            expiring value, then ends no long poll, although it updates the field time. Pass the
+            parameter with all requests or with none, because the two kinds of index differ.
+          schema: {type: string, enum: [data]}
       responses:
         "200":
           description: >-
