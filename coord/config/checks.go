@@ -25,6 +25,10 @@ import (
 //     therefore confirms every value that has the same contract and has received no event.
 //   - At an agent, each cached subtree has its own age, and its events can follow a member's
 //     response. The pass therefore reads the Stat of each value, usually from the cache.
+//   - A member sends an agent no event about a znode that the agent may no longer read. On a route
+//     that is not cached, the pass therefore also reads all Stats in one request, unless the tree
+//     is unchanged. The values of a Group spare the member that request, and rely on
+//     directReadInterval.
 type checks struct {
 	polling chan struct{} // semaphore: values that wake together share one read
 
@@ -35,7 +39,8 @@ type checks struct {
 
 // confirmable is the part of Value[T] that checks uses, independent of T.
 type confirmable interface {
-	confirm(ctx context.Context, c *tiers.Contract, asOf time.Time)
+	confirm(c *tiers.Contract, asOf time.Time, zxid tiers.Zxid) *statCheck
+	confirmCached(ctx context.Context, c *tiers.Contract)
 }
 
 func newChecks() *checks {
@@ -46,25 +51,29 @@ func newChecks() *checks {
 	}
 }
 
-// checksOf returns the checks for a value of node. A custom node has no place for them, so its
-// values share them only within a Group.
+// checksOf returns the checks that the values of node share. It returns nil for a custom node,
+// which has no place for them, so that its values share them only within a Group.
 func checksOf(node Node) *checks {
 	if g, ok := node.(*Group); ok {
 		return g.checks
 	}
-	if s := apptier.Local(node.Tier(), newChecks); s != nil {
-		return s
-	}
-	return newChecks()
+	return apptier.Local(node.Tier(), newChecks)
 }
 
+// add and remove do nothing if s is nil.
 func (s *checks) add(v confirmable) {
+	if s == nil {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.values[v] = struct{}{}
 }
 
 func (s *checks) remove(v confirmable) {
+	if s == nil {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.values, v)
@@ -90,3 +99,32 @@ func (s *checks) beginPass(checked confirmable, c *tiers.Contract, asOf time.Tim
 
 // mayBeCached reports whether an agent may serve the reads of a route from its cache.
 func mayBeCached(c *tiers.Contract) bool { return c.MergedEvents && !c.Linearizable }
+
+// maxStatsPerRead limits the size of a request of verifyStats.
+const maxStatsPerRead = 1000
+
+// statCheck is the comparison of a value with the Stat of its znode.
+type statCheck struct {
+	path   string
+	finish func(view *tiers.View, err error) // receives the result of the read
+}
+
+// verifyStats reads the Stats for all checks together, and finishes each.
+func verifyStats(ctx context.Context, t tiers.Tier, all []*statCheck) {
+	for batch := range slices.Chunk(all, maxStatsPerRead) {
+		q := tiers.Query{Parts: make([]tiers.Part, len(batch))}
+		for i, check := range batch {
+			q.Parts[i] = tiers.Part{Path: check.path, Want: tiers.WantStat}
+		}
+		results := make([]tiers.PartResult, len(batch))
+		store := func(i int, v tiers.View, err error) { results[i] = tiers.PartResult{View: v, Err: err} }
+		_, err := tiers.FollowParts(ctx, t, q, nil, store).Wait(ctx)
+		for i, check := range batch {
+			if err != nil { // store may still be running
+				check.finish(new(tiers.View), err)
+			} else {
+				check.finish(&results[i].View, results[i].Err)
+			}
+		}
+	}
+}

@@ -4,14 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -224,6 +229,45 @@ func TestValuesOfNodeShareChecksAndSignalOutage(t *testing.T) {
 				expectSignals(tiers.ErrStale)
 				c.Heal()
 				expectSignals(nil)
+			})
+		})
+	}
+}
+
+// A member sends an untrusted agent no event about a znode that the agent may not read.
+func TestValueThatLosesPermissionReportsNextChange(t *testing.T) {
+	for _, dir := range []string{"config", "app"} {
+		t.Run(dir, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				const addr = "10.0.0.1:7400" // a lone member does not trust anonymous agents
+				network, log := simnet.New(1), slog.New(slog.DiscardHandler)
+				member := must(coord.Open(t.Context(), coord.Config{
+					Name: "one", Dir: t.TempDir(), Bind: addr, Network: network.Host("10.0.0.1"), Logger: log,
+				}))
+				defer member.Close()
+				client := must(agent.Open(t.Context(), agent.Config{
+					Members: []string{addr}, Network: network.Host("10.0.1.1"), Logger: log,
+				}))
+				defer client.Close()
+				values := bindMany(t, client, "/"+dir+"/idle", 10)
+				defer closeAll(values)
+				time.Sleep(5 * time.Second)
+
+				path := values[0].Status().Path
+				writeOnly := []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Anyone}}
+				must(tiers.Do(t.Context(), member.Tier(), tiers.Txn{Ops: []tiers.Op{
+					{Kind: tiers.OpSetACL, Path: path, ACL: writeOnly, Version: tiers.AnyVersion},
+					{Kind: tiers.OpSetData, Path: path, Data: []byte("2"), Version: tiers.AnyVersion},
+				}}))
+				time.Sleep(2 * time.Second)
+				if s := values[0].Status(); !errors.Is(s.Err, tiers.ErrNoAuth) {
+					t.Errorf("status = %+v with the value %d, want ErrNoAuth", s, values[0].Load())
+				}
+				for _, v := range values[1:] {
+					if s := v.Status(); s.Err != nil || time.Since(s.AsOf) > 2*time.Second {
+						t.Errorf("status of a readable value = %+v, want a fresh one", s)
+					}
+				}
 			})
 		})
 	}

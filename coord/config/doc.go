@@ -30,9 +30,10 @@
 // [WithDefault] sets the default, and [WithMaxAge] can substitute a fallback for a stale value.
 // [Value.Changed] signals each new value and each change of Err.
 //
-// In addition to its watch, each Value polls about once a second to confirm that it is current; a
-// [Group] polls once for all of its values. Err is therefore nil only while a member with quorum
-// keeps confirming the value. On an eventual route, a confirmation from any member is sufficient.
+// In addition to its watch, each Value is checked about once a second to confirm that it is
+// current. The values of one node share that check, so idle values cost little. Err is therefore
+// nil only while a member with quorum keeps confirming the value. On an eventual route, a
+// confirmation from any member is sufficient.
 //
 // # Choosing a route
 //

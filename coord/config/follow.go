@@ -134,7 +134,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 	v.mu.Lock()
 	k := &v.known
 	k.due = v.watcher.dirty.Swap(false) || k.due
-	v.lastDirectRead = time.Now()
+	v.lastDirectRead, v.doubted = time.Now(), false
 	unchanged := k.at != 0 && !k.due && k.failed == nil && k.deleted == nil && k.tree == tree
 	at := k.at
 	v.mu.Unlock()

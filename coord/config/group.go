@@ -20,7 +20,8 @@ import (
 //	...
 //	if err := all.Ready(); err != nil { ... }
 //
-// A Group is safe for concurrent use.
+// The values of a Group share their freshness checks even if its node is a custom one. A Group is
+// safe for concurrent use.
 type Group struct {
 	node   Node
 	plans  *plans
@@ -45,7 +46,7 @@ type reporter interface {
 // NewGroup returns an empty Group whose values are read through node.
 func NewGroup(node Node) *Group {
 	return &Group{
-		node: node, plans: newPlans(node), checks: checksOf(node),
+		node: node, plans: newPlans(node), checks: cmp.Or(checksOf(node), newChecks()),
 		snapshotting: make(chan struct{}, 1), values: make(map[reporter]struct{}),
 	}
 }

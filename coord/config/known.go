@@ -99,7 +99,7 @@ func (k *known) confirm(asOf time.Time) {
 }
 
 // isMissing reports whether the most recent read found no znode.
-func (k *known) isMissing() bool { return k.at == 0 || k.deleted != nil }
+func (c *content) isMissing() bool { return c.at == 0 || c.deleted != nil }
 
 // matches reports whether a read of the znode, with the result v and err, shows the known state.
 func (k *known) matches(v *tiers.View, err error) bool {

@@ -47,7 +47,10 @@ func (v *Value[T]) refresh(running context.Context) error {
 			ctx, cancel := context.WithTimeout(running, v.pollInterval()/2)
 			defer cancel()
 			for _, other := range others {
-				other.confirm(ctx, &c, now)
+				if ctx.Err() != nil {
+					return
+				}
+				other.confirmCached(ctx, &c)
 			}
 		})
 	}
@@ -63,7 +66,7 @@ func (v *Value[T]) readsAlone(c *tiers.Contract) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
-	return !v.sharesChecks(c) || v.known.age(now) >= v.staleAfter() ||
+	return !v.sharesChecks(c) || v.checks == nil || v.known.age(now) >= v.staleAfter() ||
 		now.Sub(v.lastDirectRead) >= directReadInterval
 }
 
@@ -94,10 +97,13 @@ func (v *Value[T]) checkAll(ctx context.Context, c *tiers.Contract) error {
 		return err
 	}
 	asOf := now.Add(-view.Staleness)
-	v.confirm(ctx, c, asOf)
-	for _, other := range v.checks.beginPass(v, c, asOf) {
-		other.confirm(ctx, c, asOf)
+	var unverified []*statCheck
+	for _, value := range append(v.checks.beginPass(v, c, asOf), v) {
+		if check := value.confirm(c, asOf, view.Zxid); check != nil {
+			unverified = append(unverified, check)
+		}
 	}
+	verifyStats(ctx, v.staging.Tier, unverified)
 	return nil
 }
 
@@ -105,7 +111,7 @@ func (v *Value[T]) checkAll(ctx context.Context, c *tiers.Contract) error {
 // WithIdentity always reads its own znode, because members may withhold events about protected
 // znodes from agents. The caller must hold v.mu.
 func (v *Value[T]) sharesChecks(c *tiers.Contract) bool {
-	return c.ReplicatedZxids && len(v.identities) == 0 && v.isUnchanged(c)
+	return c.ReplicatedZxids && len(v.identities) == 0 && !v.doubted && v.isUnchanged(c)
 }
 
 // isUnchanged reports whether the value's last read succeeded and no watch event has arrived since.
@@ -117,54 +123,80 @@ func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
 		k.tree == treeOf(*c)
 }
 
-// confirm is this value's part of a pass, which another value's goroutine runs. That value was
-// current at the time asOf, on a route with the contract c. confirm does nothing if this value has
-// a pending change or another contract.
-func (v *Value[T]) confirm(ctx context.Context, c *tiers.Contract, asOf time.Time) {
+// confirm is this value's part of a pass on a route that is not cached. A read with the contract c
+// has shown that the tree was at zxid at the time asOf. If that does not suffice to confirm the
+// value, confirm returns the comparison that does. It does nothing if the value has a pending
+// change or another contract.
+func (v *Value[T]) confirm(c *tiers.Contract, asOf time.Time, zxid tiers.Zxid) *statCheck {
+	if v.tier.Contract(v.path) != *c {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.sharesChecks(c) {
+		return nil
+	}
+	if v.verifies && (zxid == 0 || zxid != v.verified) {
+		held := v.known.content
+		return &statCheck{v.path, func(view *tiers.View, err error) {
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			v.verified = zxid
+			v.confirmStat(c, &held, view, err, asOf)
+		}}
+	}
+	v.known.confirm(asOf)
+	v.renew()
+	v.postponeCheck(time.Now())
+	return nil
+}
+
+// confirmCached is this value's part of a pass on a route that may be cached.
+func (v *Value[T]) confirmCached(ctx context.Context, c *tiers.Contract) {
 	if v.tier.Contract(v.path) != *c {
 		return
 	}
-	if mayBeCached(c) {
-		v.confirmByStat(ctx, c)
-		return
-	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.sharesChecks(c) {
-		v.known.confirm(asOf)
-		v.renew()
-		v.postponeCheck(time.Now())
+	if !v.sharesChecks(c) {
+		return
 	}
+	begun := time.Now()
+	if begun.Sub(v.lastDirectRead) < v.pollInterval()/2 {
+		v.postponeCheck(v.lastDirectRead)
+		return
+	}
+
+	held := v.known.content
+	v.mu.Unlock()
+	// The state of the staging tier belongs to the value's own goroutine.
+	view, err := v.staging.Tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat})
+	v.mu.Lock()
+	v.confirmStat(c, &held, &view, err, begun.Add(-view.Staleness))
 }
 
-// confirmByStat confirms the value if its znode's Stat is unchanged. It leaves any other result,
-// including an error, to the value's own next check.
-func (v *Value[T]) confirmByStat(ctx context.Context, c *tiers.Contract) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if ctx.Err() != nil || !v.sharesChecks(c) {
-		return
+// confirmStat confirms the value as of the given time if a read of its Stat, with the result view
+// and err, shows the content that the value held before that read. After any other result, the
+// value reads its own znode. The caller must hold v.mu.
+func (v *Value[T]) confirmStat(
+	c *tiers.Contract, held *content, view *tiers.View, err error, asOf time.Time,
+) {
+	k := &v.known
+	same := err == nil && view.Stat.Mzxid == held.at
+	if held.isMissing() {
+		same = errors.Is(err, tiers.ErrNoNode)
 	}
-	k, begun := &v.known, time.Now()
-	if begun.Sub(v.lastDirectRead) >= v.pollInterval()/2 {
-		at, missing := k.at, k.isMissing()
-		v.mu.Unlock()
-		// The state of the staging tier belongs to the value's own goroutine.
-		view, err := v.staging.Tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat})
-		v.mu.Lock()
-
-		same := err == nil && view.Stat.Mzxid == at
-		if missing {
-			same = errors.Is(err, tiers.ErrNoNode)
-		}
-		if !same || k.at != at || k.isMissing() != missing || !v.sharesChecks(c) {
-			return
-		}
-		v.lastDirectRead = begun
-		k.confirm(begun.Add(-view.Staleness))
+	switch {
+	case !v.sharesChecks(c):
+	case same && k.at == held.at && k.isMissing() == held.isMissing():
+		v.lastDirectRead = time.Now()
+		k.confirm(asOf)
 		v.renew()
+		v.postponeCheck(v.lastDirectRead)
+	default:
+		v.doubted = true
+		v.watcher.wake.Set()
 	}
-	v.postponeCheck(v.lastDirectRead)
 }
 
 // postponeCheck keeps an idle value asleep until the pass after the one at the time checked is

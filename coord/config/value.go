@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -32,6 +33,7 @@ type Value[T any] struct {
 	watcher     *valueWatcher  // receives watch events
 	staging     *stagedTier    // overlays staged releases on the tier
 	checks      *checks        // shared with the node's other values
+	verifies    bool           // a pass must compare the Stat after any commit; see checks
 	timer       *time.Timer    // wakes run for its next check
 	passes      sync.WaitGroup // the passes of checks that run has started
 
@@ -42,6 +44,8 @@ type Value[T any] struct {
 	expired        *T            // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
 	generation     uint64        // counts stores to current; guarded by mu
 	lastDirectRead time.Time     // when the znode was last read directly; guarded by mu
+	verified       tiers.Zxid    // the tree's zxid when a pass last compared the Stat; guarded by mu
+	doubted        bool          // a pass could not confirm the Stat, so a read is due; guarded by mu
 	idle           bool          // run is waiting, and a pass may postpone timer; guarded by mu
 	notified       notifiedState // the state that run last signaled, if idle is set; guarded by mu
 
@@ -113,10 +117,13 @@ func Bind[T any](
 	v.expire() // a saved state or an agent's cache can already be too old
 	v.timer = time.AfterFunc(v.pollInterval(), v.watcher.wake.Set)
 	v.checks = checksOf(node)
-	v.checks.add(v)
 	if g, ok := node.(*Group); ok {
 		v.leave = g.enter(v)
+	} else {
+		entry := apptier.EntryOf(node.Tier())
+		v.verifies = entry != nil && entry.Conn != nil
 	}
+	v.checks.add(v)
 	running, stop := context.WithCancel(context.Background())
 	v.stop = stop
 	go v.run(running, v.state())

@@ -31,8 +31,8 @@ const (
 	// Idle means that the operation is a second of waiting, which has no latency. Only the client's
 	// CPU time counts.
 	Idle
-	// Waits means that the operation mostly waits in some system, so the CPU time that the processes
-	// would have used anyway is subtracted.
+	// Waits means that the operation mostly waits in some system, so the CPU time that the
+	// processes would have used anyway is subtracted.
 	Waits
 	// Residue means that the workload leaves background work, so later rows need new clusters.
 	Residue

@@ -19,9 +19,9 @@ const (
 	// sampleTime is the time for which a sample repeats the operation. The warm-up and the count of
 	// the traffic need only briefTime.
 	sampleTime, briefTime = time.Second, 100 * time.Millisecond
-	// A trial takes minSamples samples, and a further one if their spread exceeds maxSpread, so that
-	// the median excludes an outlier. It begins none after samplingLimit. These limits keep a run of
-	// all rows below a quarter of an hour.
+	// A trial takes minSamples samples, and a further one if their spread exceeds maxSpread, so
+	// that the median excludes an outlier. It begins none after samplingLimit. These limits keep a
+	// run of all rows below a quarter of an hour.
 	minSamples, maxSamples = 2, 3
 	maxSpread              = 0.1
 	samplingLimit          = 4 * time.Second
@@ -259,8 +259,8 @@ func (t *trial) sample(op operation, p *proxy, length time.Duration) (Result, er
 }
 
 // repeat calls op.do at least once and for the given time, and adds the costs to sum. It measures
-// from one quiet moment to the next, so that they include work after a response, such as replication
-// or a client's next long poll.
+// from one quiet moment to the next, so that they include work after a response, such as
+// replication or a client's next long poll.
 func (t *trial) repeat(op operation, p *proxy, length time.Duration, sum *totals) error {
 	first, err := t.settle()
 	if err != nil {
