@@ -50,7 +50,8 @@
 //     a tier without ephemeral znodes returns an empty [View].
 //   - [WantParts], for multiRead. Unless a tier is a [PartsReader], it receives separate reads.
 //
-// To support data.GetSubtree, pass [WantSubtree] queries to [Query.ReadSubtree].
+// To support data.GetSubtree, pass [WantSubtree] queries to [Query.ReadSubtree]. A tier need
+// not support [WantScan]: unless it is a [Scanner], listings use its other reads.
 //
 // Package tiers/tiertest tests that a tier conforms to its Contract.
 package tiers

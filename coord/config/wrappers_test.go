@@ -5,6 +5,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/wrappertest"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // Each type that wraps a tiers.Tier must forward its optional interfaces, or declare why it does
@@ -21,4 +22,14 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		HidesFeed:     "a feed would not show the staged value",
 		HidesUncopied: "the staged value belongs to a single view",
 	})
+}
+
+func TestRolloutOverlaysDoNotForwardScans(t *testing.T) {
+	inner := memtier.New(memtier.Options{})
+	defer inner.Close()
+	for _, overlay := range []tiers.Tier{&round{Tier: inner}, &stagedTier{Tier: inner}} {
+		if tiers.Scans(overlay, "/config") {
+			t.Errorf("%T accepts scans, which would not show staged values", overlay)
+		}
+	}
 }

@@ -12,7 +12,7 @@ import (
 //
 //	Put, Txn.Put        IfVersion, IfMzxid, IfCzxid, IfMissing, TTL
 //	Create, Txn.Create  Sequential, TTL
-//	List                WithValues, From
+//	List                WithValues, From, Prefix, Limit
 //	Delete              IfVersion, IfMzxid, IfCzxid, MissingOK, Recursive
 //	Txn.Delete          IfVersion, IfMzxid, IfCzxid, MissingOK
 //	Txn.Check           IfVersion, IfMzxid, IfCzxid, IfMissing
@@ -69,7 +69,7 @@ func (o *options) validate(what string, allowed accepts) error {
 	case allowed&acceptsMissingOK == 0 && o.missingOK:
 		problem = "MissingOK applies only to Delete"
 	case allowed&acceptsListing == 0 && o.listing != listing{}:
-		problem = "WithValues and From apply only to List"
+		problem = "WithValues, From, Prefix and Limit apply only to List"
 	case allowed&acceptsTTL == 0 && o.expires:
 		problem = "TTL applies only to Put and Create"
 	case allowed&acceptsSequential == 0 && o.sequential:
@@ -82,6 +82,8 @@ func (o *options) validate(what string, allowed accepts) error {
 		problem = "IfMissing cannot be combined with a zxid condition"
 	case o.expires && (o.ttl <= 0 || o.ttl > tiers.MaxTTL):
 		problem = fmt.Sprintf("the TTL is %v, want more than 0 and at most %v", o.ttl, tiers.MaxTTL)
+	case o.limited && o.limit <= 0:
+		problem = fmt.Sprintf("the limit is %d, want at least 1", o.limit)
 	case o.sequential && tiers.ValidPath(o.path+"0"):
 		return nil
 	default:

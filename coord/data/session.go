@@ -55,6 +55,9 @@ func (t *sessionTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 // ReadsParts implements tiers.PartsReader.
 func (t *sessionTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
 
+// Scans implements tiers.Scanner.
+func (t *sessionTier) Scans(path string) bool { return tiers.Scans(t.Tier, path) }
+
 // abandonedError replaces tiers.ErrSessionMoved, with which tiers reject a session that its holder
 // has given up, as it does when the lease runs out. To the application, that session has expired.
 type abandonedError struct{ moved error }

@@ -50,6 +50,12 @@ func TestLimitsCountEachOperationOfBatch(t *testing.T) {
 		}
 		return err
 	}
+	pages := func(t *testing.T, c *gatedCluster, _ tiers.Query) (err error) {
+		for _, e := range data.List(t.Context(), c.noisy, "/d", data.WithValues(), data.Limit(n)) {
+			err = errors.Join(err, e)
+		}
+		return err
+	}
 	multi := func(t *testing.T, c *gatedCluster, q tiers.Query) error {
 		var txn tiers.Txn
 		for _, p := range q.Parts {
@@ -69,6 +75,7 @@ func TestLimitsCountEachOperationOfBatch(t *testing.T) {
 		"writes":            {limits.Limit{Op: "write", Rate: 40}, remove, true},
 		"another path":      {limits.Limit{Path: "/other", Rate: 1}, remove, false},
 		"List":              {limits.Limit{Op: "read", Rate: 40}, values, false},
+		"List with Limit":   {limits.Limit{Op: "read", Rate: 1}, pages, false},
 		"application multi": {limits.Limit{Op: "write", Rate: 40}, multi, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -85,6 +92,66 @@ func TestLimitsCountEachOperationOfBatch(t *testing.T) {
 				}
 				if took := time.Since(start); took > 4*time.Second || x.braked != (took > time.Second) {
 					t.Errorf("%d operations took %v, want at most 4s, and throttled = %v", n, took, x.braked)
+				}
+			})
+		})
+	}
+}
+
+func TestSplittableScanIsRefusedIfLimitApplies(t *testing.T) {
+	for name, x := range map[string]struct {
+		limit limits.Limit
+		want  tiers.Want
+		err   error
+	}{
+		"root":         {limits.Limit{Op: "getChildren", Path: "/d"}, tiers.WantNothing, batch.ErrNoScan},
+		"descendant":   {limits.Limit{Op: "getChildren", Path: "/d/1"}, tiers.WantNothing, batch.ErrNoScan},
+		"ACLs":         {limits.Limit{Op: "getACL"}, tiers.WantACL, batch.ErrNoScan},
+		"another op":   {limits.Limit{Op: "getACL"}, tiers.WantNothing, nil},
+		"another path": {limits.Limit{Path: "/other"}, tiers.WantNothing, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				c := newGatedCluster(t, 1)
+				c.fill(t, "/d", 3)
+				x.limit.Tag, x.limit.Rate = "report", 40
+				if err := c.gate.Set([]limits.Limit{x.limit}); err != nil {
+					t.Fatal(err)
+				}
+				q := tiers.Query{Path: "/d", Splittable: true, Scan: &tiers.Scan{Want: x.want, Deep: true}}
+				for _, err := range batch.Scan(t.Context(), c.noisy.Tier(), q) {
+					if !errors.Is(err, x.err) {
+						t.Errorf("Scan = %v, want %v", err, x.err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLimitsCountListOnce(t *testing.T) {
+	const lists = 6
+	for name, opts := range map[string][]data.Option{
+		"all":           {data.WithValues()},
+		"several pages": {data.WithValues(), data.Limit(tiers.MaxPageEntries + 1)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				c := newGatedCluster(t, 1)
+				c.fill(t, "/d", tiers.MaxPageEntries+1)
+				if err := c.gate.Set([]limits.Limit{{Tag: "report", Op: "read", Rate: 1}}); err != nil {
+					t.Fatal(err)
+				}
+				start := time.Now()
+				for range lists {
+					for _, err := range data.List(t.Context(), c.noisy, "/d", opts...) {
+						if err != nil {
+							t.Fatal(err)
+						}
+					}
+				}
+				if took := time.Since(start); took < lists/2*time.Second || took > (lists+1)*time.Second {
+					t.Errorf("%d listings took %v at one read per second, want a second each", lists, took)
 				}
 			})
 		})

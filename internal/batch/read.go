@@ -1,4 +1,5 @@
-// Package batch reads and writes many independent znodes in few requests of bounded size.
+// Package batch reads and writes many independent znodes in few requests of bounded size, and
+// pages through scans.
 //
 // A batch only saves requests. A member refuses it if a rate limit applies to its operations, and
 // so does the client of an older member; see tiers.Txn.Splittable. This package then sends single

@@ -238,6 +238,7 @@ func TestOnlySubtreeReadsWithoutASessionWait(t *testing.T) {
 	}{
 		"subtree":              {tiers.Query{Want: tiers.WantSubtree}, true},
 		"subtree in a session": {tiers.Query{Want: tiers.WantSubtree, Session: 1}, false},
+		"page":                 {tiers.Query{Want: tiers.WantScan, Scan: &tiers.Scan{Deep: true}}, false},
 		"value":                {tiers.Query{Want: tiers.WantData}, false},
 	} {
 		faketime.Test(t, func(t *testing.T) {

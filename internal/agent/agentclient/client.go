@@ -77,6 +77,7 @@ type Client struct {
 	floor        atomic.Int64 // value of seen when the current connection was established
 	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
 	noParts      atomic.Bool  // the last member does not accept tiers.WantParts
+	noScans      atomic.Bool  // the last member does not know tiers.WantScan
 	connected    atomic.Bool  // a member connection takes requests
 	hasSpare     atomic.Bool  // the connector has a connection that is not in use yet
 	splitReads   splitter
@@ -242,6 +243,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.feeds.instance.Store(w.Instance)
 	c.stall.atMember.Store(0)
 	c.noParts.Store(!w.Parts)
+	c.noScans.Store(!w.Scans)
 	c.routes.replace(decodeRoutes(w.Paths))
 	l.ReturnConfirms = w.Pauses // a server that does not pause would close the connection sooner
 

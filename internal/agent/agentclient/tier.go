@@ -38,7 +38,7 @@ func (c *Client) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		if err == nil {
 			return v, nil
 		}
-		if q.Splittable {
+		if q.Splittable && q.Want != tiers.WantScan { // an older member refuses scans, but not batches
 			c.splitReads.record(err)
 		}
 		if err = p.wait(ctx, err); err != nil {

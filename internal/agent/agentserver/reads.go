@@ -26,6 +26,9 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if err == nil && q.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
 		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
 	}
+	if err == nil && q.Want == tiers.WantScan && !tiers.Scans(ac.tier, q.Path) {
+		err = fmt.Errorf("%w: this member cannot scan the path", tiers.ErrContract)
+	}
 	positioned := q.Prefix && q.AtLeast > 0 || record.Watch.Rearm && record.Watch.Since > 0
 	if err == nil && positioned && ac.server.hidesZxid() && ac.tier.Contract(q.Path).ReplicatedZxids {
 		err = &tiers.StaleError{Path: q.Path}

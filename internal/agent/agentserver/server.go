@@ -226,7 +226,7 @@ func (s *Server) serve(c net.Conn) error {
 	var parts bool // set before the answer is sent
 	answer := protocol.Message{Kind: protocol.KindResponse, Number: number, Body: func() []any {
 		w := s.welcome()
-		w.Parts, w.WantsPasswords = parts, wantsPasswords
+		w.Parts, w.Scans, w.WantsPasswords = parts, true, wantsPasswords
 		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
 		w.Relayed, w.Pauses = who.Relayed, pauses
 		if refusal != nil {

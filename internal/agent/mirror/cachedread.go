@@ -49,6 +49,7 @@ const (
 //	a watch is restored, and its subtree can load   askMember      (see Tier.loadOffline)
 //	a watch is restored that the cache can't check  useCache       useCache
 //	a fallback read succeeds                        useCache       useCache
+//	other reads must replace a scan                 useCache       useCache
 //	otherwise                                       askMember      refuse
 //
 // A current read is as good as the member's. The subtree has reached the session's mark and has no
@@ -102,6 +103,9 @@ func (t *Tier) decideRead(
 	}
 	if v, cached, err := t.readFallback(q, r); cached {
 		return v, useCache, err
+	}
+	if t.declinesScan(q, contract) {
+		return tiers.View{}, useCache, scanDeclined(q, contract)
 	}
 	if r.memberFailed {
 		return tiers.View{}, refuse, nil

@@ -3,12 +3,14 @@ package mirror
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/strata-coord/strata/internal/store/access"
 	"github.com/strata-coord/strata/internal/store/acltable"
+	"github.com/strata-coord/strata/internal/store/ordered"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -60,6 +62,9 @@ const maxEagerList = 8
 // maxRemovedBytes limits the length of the removed names that a list keeps for each of its children.
 const maxRemovedBytes = 32
 
+// maxUnmerged is the number of pending changes up to which list.from does not rebuild the list.
+const maxUnmerged = 256
+
 // list holds the names of a znode's cached children. It is guarded by Copy.mu; readers that share
 // that lock also take list.mu.
 type list struct {
@@ -93,28 +98,43 @@ func (l *list) recordChild(name string, exists bool) {
 func (l *list) sorted() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.pending) == 0 {
-		return l.names
+	if len(l.pending) > 0 {
+		l.rebuild()
 	}
-	added := make([]string, 0, len(l.pending))
-	for name, exists := range l.pending {
-		if exists {
+	return l.names
+}
+
+// from yields the sorted names, starting at first. The caller must hold Copy.mu while it iterates.
+func (l *list) from(first string) iter.Seq[string] {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.pending) > maxUnmerged {
+		l.rebuild()
+	}
+	return l.merge(first)
+}
+
+// rebuild merges the pending changes into l.names. The caller must hold l.mu.
+func (l *list) rebuild() {
+	l.names = slices.AppendSeq(make([]string, 0, l.count), l.merge(""))
+	l.pending, l.removed = nil, 0
+}
+
+// merge applies the pending changes to l.names, starting at first. The caller must hold l.mu, but
+// need not hold it while it iterates.
+func (l *list) merge(first string) iter.Seq[string] {
+	pending := l.pending
+	added := make([]string, 0, len(pending))
+	for name, exists := range pending {
+		if exists && name >= first {
 			added = append(added, name)
 		}
 	}
 	slices.Sort(added)
-	all := make([]string, 0, l.count)
-	for _, name := range l.names {
-		for len(added) > 0 && added[0] < name {
-			all, added = append(all, added[0]), added[1:]
-		}
-		if _, changed := l.pending[name]; !changed {
-			all = append(all, name)
-		}
-	}
-	l.names, l.pending = append(all, added...), nil
-	l.removed = 0
-	return l.names
+	return ordered.Merge(l.names, added, first, func(name string) bool {
+		exists, changed := pending[name]
+		return exists || !changed
+	})
 }
 
 // step is the change to one znode in a cache update. The previous state (old) is nil for a

@@ -67,6 +67,8 @@ type fakeUpstream struct {
 func (f *fakeUpstream) Zxid() tiers.Zxid                           { return f.tree.Zxid() }
 func (f *fakeUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return f.tree.Feed(q) }
 
+func (f *fakeUpstream) Scans(string) bool { return true }
+
 func (f *fakeUpstream) Prefixes() []string { return []string{"/other/route", "/"} }
 
 func (f *fakeUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {

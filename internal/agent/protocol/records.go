@@ -115,6 +115,8 @@ type Welcome struct {
 	Splits bool
 	// RenewsLeases is set if the server accepts KindRenewLease. Release 0.12.0 does not.
 	RenewsLeases bool
+	// Scans is set if the server knows tiers.WantScan. Release 0.12.0 does not.
+	Scans bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

@@ -86,6 +86,28 @@ func TestResultsKeepTheirWireFormat(t *testing.T) {
 	}
 }
 
+func TestPagesSurviveTransmission(t *testing.T) {
+	for _, page := range []*tiers.Page{{}, {Next: "c", Entries: []tiers.Entry{
+		{Path: "/a", Data: []byte("a"), Stat: goldenStat, ACL: goldenACL},
+		{Path: "/b", Denied: true, Unlisted: true},
+	}}} {
+		if got := transmit(t, &Response{View: tiers.View{Page: page}}).View.Page; !reflect.DeepEqual(got, page) {
+			t.Errorf("decoded page = %+v, want %+v", got, page)
+		}
+	}
+}
+
+// The shortest entries must not exceed the decoder's limit on expansion.
+func TestFullPageOfShortPathsIsDecoded(t *testing.T) {
+	page := &tiers.Page{Entries: make([]tiers.Entry, tiers.MaxPageEntries)}
+	for i := range page.Entries {
+		page.Entries[i].Path = "/a"
+	}
+	if got := transmit(t, &Response{View: tiers.View{Page: page}}).View.Page; !reflect.DeepEqual(got, page) {
+		t.Error("the decoded page differs")
+	}
+}
+
 func TestBatchesKeepTheirWireFormat(t *testing.T) {
 	body := EncodeBatch(goldenBatchValue())
 	if got := hex.EncodeToString(body); got != goldenBatch {

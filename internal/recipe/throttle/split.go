@@ -1,7 +1,9 @@
 package throttle
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -27,6 +29,26 @@ func (p *limitedTier) limitsParts(q *tiers.Query) bool {
 		}
 	}
 	return false
+}
+
+// scanUnlessLimited executes a splittable scan, but refuses it if a limit applies to reading its
+// root or any of its entries. Only the page shows which paths those are.
+func (p *limitedTier) scanUnlessLimited(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	limited := func(path string) bool {
+		return p.limits(q.Caller, q.Session, gate.Request{Op: readOp(q.Want), Path: path}) ||
+			q.Scan != nil && q.Scan.Want != tiers.WantNothing &&
+				p.limits(q.Caller, q.Session, gate.Request{Op: readOp(q.Scan.Want), Path: path})
+	}
+	refusal := &tiers.OpError{Op: "read", Path: q.Path, Err: errSplit}
+	if limited(q.Path) {
+		return tiers.View{}, refusal
+	}
+	v, err := p.Tier.Read(ctx, q)
+	if v.Page != nil &&
+		slices.ContainsFunc(v.Page.Entries, func(e tiers.Entry) bool { return limited(e.Path) }) {
+		return tiers.View{}, refusal
+	}
+	return v, err
 }
 
 // limitsOps reports whether a limit applies to txn, or to any of its operations by itself.

@@ -89,3 +89,6 @@ func (t *lossyTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.F
 func (t *lossyTier) Uncopied() tiers.Tier { return &lossyTier{tiers.Uncached(t.Tier), t.machine} }
 
 func (t *lossyTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
+
+// Scans implements tiers.Scanner.
+func (t *lossyTier) Scans(path string) bool { return tiers.Scans(t.Tier, path) }

@@ -44,6 +44,7 @@ func Check(t *testing.T, wrappers ...Wrapper) {
 			if tiers.ReadsParts(wrapped) {
 				t.Error("wrapper accepts queries with parts, although the wrapped tier does not")
 			}
+			checkScans(t, w)
 			if forwards[tiers.Feeder](t, wrapped, w.HidesFeed) {
 				checkFeed(t, w)
 			}
@@ -68,6 +69,18 @@ func forwards[C any](t *testing.T, wrapped tiers.Tier, reasonToHide string) bool
 		t.Errorf("wrapper hides %v: forward it, or state the reason", reflect.TypeFor[C]())
 	}
 	return ok
+}
+
+// checkScans verifies that the wrapper forwards scans exactly if it forwards queries with parts.
+// Both need a wrapper that does not change what single reads return.
+func checkScans(t *testing.T, w Wrapper) {
+	if tiers.Scans(w.Wrap(newProbe()), probePath) {
+		t.Error("wrapper accepts scans, although the wrapped tier does not")
+	}
+	wrapped := w.Wrap(batchingProbe{newProbe()})
+	if got, want := tiers.Scans(wrapped, probePath), tiers.ReadsParts(wrapped); got != want {
+		t.Errorf("Scans = %v, but ReadsParts = %v: forward both or neither", got, want)
+	}
 }
 
 // checkFeed verifies that the wrapper passes the same caller identities for a change feed as for a
@@ -181,6 +194,12 @@ type probe struct {
 
 // plain wraps a tier so that it implements none of the optional interfaces.
 type plain struct{ tiers.Tier }
+
+// batchingProbe is a probe that also accepts scans and queries with parts.
+type batchingProbe struct{ *probe }
+
+func (batchingProbe) ReadsParts() bool       { return true }
+func (batchingProbe) Scans(path string) bool { return path == probePath }
 
 type watcher struct{ tiers.Watcher }
 

@@ -92,3 +92,6 @@ func (l *lazy) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf
 
 // ReadsParts implements [tiers.PartsReader].
 func (l *lazy) ReadsParts() bool { return tiers.ReadsParts(l.Tier) }
+
+// Scans implements [tiers.Scanner].
+func (l *lazy) Scans(path string) bool { return tiers.Scans(l.Tier, path) }

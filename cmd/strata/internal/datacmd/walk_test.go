@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -93,6 +94,50 @@ func TestRecursiveCommandsSendFewRequests(t *testing.T) {
 		if got := tier.requests.Load(); got > maxRequests {
 			t.Errorf("%s sent %d requests, want at most %d", c.name, got, maxRequests)
 		}
+	}
+}
+
+// scanless hides the scans of a tier.
+type scanless struct{ tiers.Tier }
+
+func TestRecursiveReadsAreTheSameWithAndWithoutScans(t *testing.T) {
+	const znodes = 80
+	rng := rand.New(rand.NewPCG(1, 2))
+	tier, paths := newCountingTier(t, "/t"), []string{"/t"}
+	for i := range znodes {
+		path := fmt.Sprint(paths[rng.IntN(len(paths))], "/", []string{"a", "a-", "b"}[rng.IntN(3)], i)
+		perms := tiers.PermAll
+		if rng.IntN(4) == 0 {
+			perms = []tiers.Perm{0, tiers.PermAdmin, tiers.PermRead}[rng.IntN(3)] | tiers.PermCreate
+		}
+		op := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: []tiers.ACL{{Perms: perms, Who: tiers.Anyone}}}
+		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+		paths = append(paths, path)
+	}
+
+	run := func(tier tiers.Tier, root string) string {
+		var out strings.Builder
+		cmd, json := new(cobra.Command), cli.ZnodeCommand{Output: "json"}
+		cmd.SetOut(&out)
+		cmd.SetErr(&out)
+		listErr := (&listCommand{ZnodeCommand: json, recursive: true}).list(
+			t.Context(), fixedTree{tier}, cmd, []string{root})
+		aclErr := (&aclCommand{ZnodeCommand: json, recursive: true}).printACLs(
+			t.Context(), fixedTree{tier}, cmd, []string{root})
+		return fmt.Sprintln(out.String(), listErr, aclErr)
+	}
+	for _, root := range append(paths, "/", "/none", "/t/") {
+		if got, want := run(tier, root), run(scanless{tier}, root); got != want {
+			t.Errorf("output for %s = %s, but without scans %s", root, got, want)
+		}
+	}
+
+	tier.requests.Store(0)
+	run(tier, "/t")
+	if got, want := tier.requests.Load(), int64(3); got != want {
+		t.Errorf("the commands sent %d requests, want %d: two scans, and a read of the root's ACL", got, want)
 	}
 }
 

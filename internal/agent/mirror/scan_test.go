@@ -1,0 +1,109 @@
+package mirror
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func scanOf(path string) tiers.Query {
+	return tiers.Query{Path: path, Want: tiers.WantScan, Scan: &tiers.Scan{Want: tiers.WantData}}
+}
+
+func TestOfflineScanComesFromOneCachedSubtree(t *testing.T) {
+	ann := tiers.Identity{Scheme: "digest", ID: "ann:hash"}
+	for _, c := range []struct {
+		name, path string
+		own        bool
+		entries    int
+		err        error
+	}{
+		{name: "cached", path: "/a", entries: 2},
+		{name: "missing", path: "/a/none", err: tiers.ErrNoNode},
+		{name: "child hidden from the agent", path: "/a", own: true, err: tiers.ErrContract},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				up := newFlakyUpstream(t, "one")
+				up.do(t, create("/a"), create("/a/x"), createFor("/a/secret", ann))
+				var source Upstream = up
+				if c.own {
+					source = identifiedUpstream{up}
+				}
+				tier := Over(source, Options{Keep: []string{"/a"}, Own: c.own})
+				defer tier.Close()
+				<-time.After(time.Second)
+				up.disconnected.Store(true)
+
+				q := scanOf(c.path)
+				q.Caller = []tiers.Identity{ann}
+				v, err := tier.Read(t.Context(), q)
+				if !errors.Is(err, c.err) || err == nil && len(v.Page.Entries) != c.entries {
+					t.Errorf("scan = %+v, %v; want %d entries, %v", v.Page, err, c.entries, c.err)
+				}
+			})
+		})
+	}
+}
+
+func TestScannedValuesOfRoutePrefixStayReadableOffline(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"))
+		tier := Over(up, Options{})
+		defer tier.Close()
+		for range 2 {
+			if _, err := tier.Read(t.Context(), scanOf("/")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		<-time.After(time.Second)
+		up.disconnected.Store(true)
+		if _, err := tier.Read(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantData}); err != nil {
+			t.Errorf("offline read of a scanned value = %v, want success", err)
+		}
+	})
+}
+
+// laggingUpstream delays the changes of the subtree /slow.
+type laggingUpstream struct{ *flakyUpstream }
+
+func (u laggingUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if q.Path == "/slow" {
+		return delayingUpstream{u.flakyUpstream, 5 * time.Second}.Feed(q)
+	}
+	return u.flakyUpstream.Feed(q)
+}
+
+func TestCachedPageDoesNotLetLaterReadGoBack(t *testing.T) {
+	for name, scan := range map[string]tiers.Scan{
+		"values":      {Want: tiers.WantData},
+		"descendants": {Want: tiers.WantNothing, Deep: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				up := newFlakyUpstream(t, "one")
+				up.do(t, create("/fast"), create("/fast/x"), create("/slow"))
+				tier := Over(laggingUpstream{up}, Options{Keep: []string{"/fast", "/slow"}})
+				defer tier.Close()
+				<-time.After(time.Minute)
+				// The second write changes an entry of the page, but not the Stat of its directory.
+				up.do(t, create("/slow/new"))
+				up.do(t, create("/fast/x/new"))
+				<-time.After(time.Second)
+
+				reads := up.reads.Load()
+				_, err := tier.Read(t.Context(), tiers.Query{Path: "/fast", Want: tiers.WantScan, Scan: &scan})
+				if err != nil || up.reads.Load() != reads {
+					t.Fatalf("scan = %v after %d reads of the member, want a cached page", err, up.reads.Load()-reads)
+				}
+				if _, err := tier.Read(t.Context(), tiers.Query{Path: "/slow/new"}); err != nil {
+					t.Errorf("read of a znode that is older than the page = %v, want success", err)
+				}
+			})
+		})
+	}
+}
