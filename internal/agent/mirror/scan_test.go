@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func scanOf(path string) tiers.Query {
@@ -106,4 +107,33 @@ func TestCachedPageDoesNotLetLaterReadGoBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+// zxidlessUpstream presents the tree as one without zxids, like that of an eventual route.
+type zxidlessUpstream struct{ *flakyUpstream }
+
+func (u zxidlessUpstream) Contract(string) tiers.Contract {
+	c := memtier.Full
+	c.Tier, c.Linearizable, c.ReplicatedZxids = "eventual", false, false
+	return c
+}
+
+func TestEventualPageIsNotServedAcrossNestedSubtree(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"), create("/a/x"), create("/a/y"))
+		tier := Over(zxidlessUpstream{up}, Options{Keep: []string{"/a"}})
+		defer tier.Close()
+		<-time.After(time.Second)
+		q := scanOf("/a")
+		if _, cached, err := tier.mirror.Read(&q); !cached || err != nil {
+			t.Fatalf("scan of one subtree: cached = %v, %v; want a hit", cached, err)
+		}
+
+		tier.mirror.useSeparately("/a/y")
+		<-time.After(time.Second)
+		if _, cached, _ := tier.mirror.Read(&q); cached {
+			t.Error("the enclosing subtree has served a value of the nested one")
+		}
+	})
 }
