@@ -24,6 +24,8 @@ func TestPendingPreservesEachReceiptField(t *testing.T) {
 			return
 		case v.Kind() == reflect.Slice:
 			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		case v.Kind() == reflect.Pointer:
+			v.Set(reflect.New(v.Type().Elem()))
 		case v.Kind() == reflect.Bool:
 			v.SetBool(true)
 		default:

@@ -14,7 +14,7 @@ import (
 // scans tests a [tiers.Scanner].
 var scans = []test{
 	{name: "ScanMatchesSingleReads", run: func(e *env) {
-		if !tiers.Scans(e.tier, e.base) {
+		if !e.scans() {
 			return
 		}
 		const seed, rounds, changesPerRound, scansPerRound = 1, 4, 15, 15
@@ -29,7 +29,7 @@ var scans = []test{
 		}
 	}},
 	{name: "ScanCursorCannotPassDeniedAncestor", run: func(e *env) {
-		if !tiers.Scans(e.tier, e.base) || !e.contract.ACLs {
+		if !e.scans() || !e.contract.ACLs {
 			return
 		}
 		secret := create(e.path("a"), nil, tiers.Persistent)
@@ -44,6 +44,15 @@ var scans = []test{
 			e.Errorf("scan from below a protected znode = %+v, want only b", page)
 		}
 	}},
+}
+
+// scans reports whether the tier accepts scans. A client may learn that only from its member.
+func (e *env) scans() bool {
+	if !tiers.Scans(e.tier, e.base) {
+		return false
+	}
+	_, err := e.read(tiers.Query{Path: e.base, Want: tiers.WantScan, Scan: &tiers.Scan{Want: tiers.WantNothing}})
+	return !errors.Is(err, tiers.ErrContract)
 }
 
 var scanOwner = tiers.Identity{Scheme: "digest", ID: "alice:h"}

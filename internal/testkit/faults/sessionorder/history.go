@@ -105,6 +105,8 @@ type request struct {
 	sent    time.Duration
 	// locked is set if a Go client has read with the context of a lock that outlasted the read.
 	locked bool
+	// scanned is set if a Go client has received the result as the page of a scan.
+	scanned bool
 
 	answered time.Duration // 0 if there was no response
 	code     jute.Code     // for a multi, the code of the operation that failed

@@ -19,7 +19,8 @@ type Restartable interface {
 	Process(member int) savedreads.Process
 	// Shutdown closes a member gracefully. Stop follows it.
 	Shutdown(member int)
-	// Count receives SavedResponses, OfflineHolderReads and the subjects of package savedreads.
+	// Count receives SavedResponses, OfflineHolderReads, Scans and the subjects of package
+	// savedreads.
 	Count(subject string, n int)
 }
 

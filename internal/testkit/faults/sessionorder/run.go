@@ -71,6 +71,9 @@ func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
 		if n := newChecker(&r.history).countOfflineHolderReads(); n > 0 {
 			nodes.Count(OfflineHolderReads, n)
 		}
+		if n := r.history.countScans(); n > 0 {
+			nodes.Count(Scans, n)
+		}
 	}
 	violations := check(&r.history)
 	counts := map[string]int{}
