@@ -80,9 +80,15 @@ func (u laggingUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 }
 
 func TestCachedPageDoesNotLetLaterReadGoBack(t *testing.T) {
-	for name, scan := range map[string]tiers.Scan{
-		"values":      {Want: tiers.WantData},
-		"descendants": {Want: tiers.WantNothing, Deep: true},
+	deny := tiers.Op{Kind: tiers.OpSetACL, Path: "/fast/x", Version: tiers.AnyVersion,
+		ACL: []tiers.ACL{{Perms: tiers.PermAdmin, Who: tiers.Anyone}}}
+	for name, c := range map[string]struct {
+		scan   tiers.Scan
+		change tiers.Op // of an entry, but not of its directory's Stat
+	}{
+		"values":      {tiers.Scan{Want: tiers.WantData}, create("/fast/x/new")},
+		"denial":      {tiers.Scan{Want: tiers.WantData}, deny},
+		"descendants": {tiers.Scan{Want: tiers.WantNothing, Deep: true}, create("/fast/x/new")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
@@ -91,13 +97,14 @@ func TestCachedPageDoesNotLetLaterReadGoBack(t *testing.T) {
 				tier := Over(laggingUpstream{up}, Options{Keep: []string{"/fast", "/slow"}})
 				defer tier.Close()
 				<-time.After(time.Minute)
-				// The second write changes an entry of the page, but not the Stat of its directory.
 				up.do(t, create("/slow/new"))
-				up.do(t, create("/fast/x/new"))
+				up.do(t, c.change)
 				<-time.After(time.Second)
 
 				reads := up.reads.Load()
-				_, err := tier.Read(t.Context(), tiers.Query{Path: "/fast", Want: tiers.WantScan, Scan: &scan})
+				_, err := tier.Read(t.Context(), tiers.Query{
+					Path: "/fast", Want: tiers.WantScan, Scan: &c.scan, Caller: []tiers.Identity{tiers.Anyone},
+				})
 				if err != nil || up.reads.Load() != reads {
 					t.Fatalf("scan = %v after %d reads of the member, want a cached page", err, up.reads.Load()-reads)
 				}
