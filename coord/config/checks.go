@@ -25,10 +25,10 @@ import (
 //     therefore confirms every value that has the same contract and has received no event.
 //   - At an agent, each cached subtree has its own age, and its events can follow a member's
 //     response. The pass therefore reads the Stat of each value, usually from the cache.
-//   - A member sends an agent no event about a znode that the agent may no longer read. On a route
-//     that is not cached, the pass therefore also reads all Stats in one request, unless the tree
-//     is unchanged. The values of a Group spare the member that request, and rely on
-//     directReadInterval.
+//   - No event reports that a znode has become unreadable, and an agent then gets no further events
+//     about it. On a route that is not cached, the pass therefore also reads all Stats in one
+//     request, unless the tree is unchanged. The values of a Group spare the member that request,
+//     and rely on directReadInterval.
 type checks struct {
 	polling chan struct{} // semaphore: values that wake together share one read
 

@@ -272,3 +272,25 @@ func TestValueThatLosesPermissionReportsNextChange(t *testing.T) {
 		})
 	}
 }
+
+func TestValueAtMemberReportsLostPermission(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		member := must(coord.Open(t.Context(), coord.Config{
+			Name: "one", Dir: t.TempDir(), Bind: "10.0.0.1:7400", Network: simnet.New(1).Host("10.0.0.1"),
+			Logger: slog.New(slog.DiscardHandler),
+		}))
+		defer member.Close()
+		values := bindMany(t, member, "/config/idle", 10)
+		defer closeAll(values)
+		time.Sleep(5 * time.Second)
+
+		writeOnly := []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Anyone}}
+		must(tiers.Do(t.Context(), member.Tier(), tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpSetACL, Path: values[0].Status().Path, ACL: writeOnly, Version: tiers.AnyVersion},
+		}}))
+		time.Sleep(2 * time.Second)
+		if s := values[0].Status(); !errors.Is(s.Err, tiers.ErrNoAuth) {
+			t.Errorf("status = %+v, want ErrNoAuth", s)
+		}
+	})
+}

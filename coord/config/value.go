@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -120,8 +119,7 @@ func Bind[T any](
 	if g, ok := node.(*Group); ok {
 		v.leave = g.enter(v)
 	} else {
-		entry := apptier.EntryOf(node.Tier())
-		v.verifies = entry != nil && entry.Conn != nil
+		v.verifies = true
 	}
 	v.checks.add(v)
 	running, stop := context.WithCancel(context.Background())

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/apptier"
@@ -104,7 +105,27 @@ func (s *Sessions) list(
 		}
 	}
 	sortSessions(&list, q.Limit)
+	if d := s.directory(); d != nil && !q.ClientsOnly {
+		if _, votes := d.Member(); votes {
+			applyHeartbeats(list.Sessions, d.Heard)
+		}
+	}
 	return list, nil
+}
+
+// applyHeartbeats lowers the silence of each session for which heard returns a later heartbeat than
+// its host has reported. The host can miss the renewals at other members.
+func applyHeartbeats(sessions []api.Session, heard func(tiers.SessionID) time.Time) {
+	for i := range sessions {
+		s := &sessions[i]
+		id, err := api.ParseSessionID(s.ID)
+		if err != nil || heard(id).IsZero() {
+			continue
+		}
+		if silent := max(time.Since(heard(id)).Milliseconds(), 0); s.SilentMS == nil || silent < *s.SilentMS {
+			s.SilentMS = &silent
+		}
+	}
 }
 
 func addSessions(list *api.SessionList, r *sessionReply) {

@@ -74,14 +74,16 @@ func (s *sessionScan) run(ctx context.Context) (reply sessionReply, err error) {
 		}
 		reply.Count++
 		if len(reply.Sessions) < min(q.Limit, maxSessionIDs) {
-			reply.Sessions = append(reply.Sessions, s.describe(ctx, id, &info, votes))
+			reply.Sessions = append(reply.Sessions, s.describe(ctx, id, &info, votes || info.Member == self))
 		}
 	}
 	return reply, nil
 }
 
+// describe returns the entry of a session. Any member can renew a session, and then informs the
+// voters and the host. informed is set at those.
 func (s *sessionScan) describe(
-	ctx context.Context, id tiers.SessionID, info *sessioninfo.Session, votes bool,
+	ctx context.Context, id tiers.SessionID, info *sessioninfo.Session, informed bool,
 ) api.Session {
 	x := api.Session{
 		ID: id.String(), Description: info.Description, Member: info.Member,
@@ -90,9 +92,8 @@ func (s *sessionScan) describe(
 	if s.query.ClientsOnly {
 		return x
 	}
-	// Any member can renew a session without hosting it. It informs the voters and the host.
-	heard, hosts := info.Heard, !info.Heard.IsZero()
-	if (votes || hosts) && s.directory.Heard(id).After(heard) {
+	heard := info.Heard
+	if informed && s.directory.Heard(id).After(heard) {
 		heard = s.directory.Heard(id)
 	}
 	if !heard.IsZero() {

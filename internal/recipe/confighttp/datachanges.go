@@ -65,9 +65,9 @@ func (l *listing) dataIndex(ctx context.Context) (uint64, error) {
 // dataWatcher is the changeWatcher for changes=data. It spares the waiting polls a read of their
 // listing after each renewal.
 //
-// It keeps a fingerprint of each value in the listing that the clients have, and drops an event
-// whose data has a known fingerprint. Two other kinds of writes leave the listing unchanged, but
-// their events do not prove it: that of an empty value, because an event can lack its data, and
+// It keeps a fingerprint of each path and value in the listing that the clients have, and drops an
+// event whose data has a known fingerprint. Two other kinds of writes leave the listing unchanged,
+// but their events do not prove it: that of an empty value, because an event can lack its data, and
 // that of an unreadable znode. The watcher therefore decides any other write by reading its znode.
 // All remaining events, such as creations and deletions, end the wait.
 type dataWatcher struct {
@@ -100,9 +100,10 @@ func (w *dataWatcher) isCurrent(
 	l, current, err := w.h.compareListing(ctx, prefix, index, true)
 	var known []uint64
 	if current {
-		known = make([]uint64, len(l.values))
+		known = make([]uint64, 0, 2*len(l.values))
 		for i := range l.values {
-			known[i] = w.fingerprint(l.values[i].path, l.values[i].raw)
+			v := &l.values[i]
+			known = append(known, w.fingerprint(v.path, v.raw), maphash.String(w.seed, v.path))
 		}
 		slices.Sort(known)
 	}
@@ -115,6 +116,12 @@ func (w *dataWatcher) isCurrent(
 // isKnown reports whether the clients' listing has this value. The caller must hold w.mu.
 func (w *dataWatcher) isKnown(path string, raw []byte) bool {
 	_, found := slices.BinarySearch(w.known, w.fingerprint(path, raw))
+	return found
+}
+
+// isListed reports whether the clients' listing has this path. The caller must hold w.mu.
+func (w *dataWatcher) isListed(path string) bool {
+	_, found := slices.BinarySearch(w.known, maphash.String(w.seed, path))
 	return found
 }
 
@@ -153,7 +160,7 @@ func (w *dataWatcher) WaitFor(ctx context.Context, timeout time.Duration) error 
 	return ctxerr.Of(ctx)
 }
 
-// areUnchanged reports whether each of the written znodes is unreadable, or has its listed data.
+// areUnchanged reports whether each written znode has its listed data, or is still unreadable.
 func (w *dataWatcher) areUnchanged(ctx context.Context, written map[string]tiers.Zxid) bool {
 	defer w.h.takeTurn(ctx)()
 	ctx, cancel := context.WithTimeout(ctx, undecidedTimeout)
@@ -161,11 +168,9 @@ func (w *dataWatcher) areUnchanged(ctx context.Context, written map[string]tiers
 	tier := w.h.cfg.Node.Tier()
 	for path, zxid := range written {
 		view, err := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, AtLeast: zxid})
-		if errors.Is(err, tiers.ErrNoAuth) {
-			continue
-		}
 		w.mu.Lock()
-		same := err == nil && w.isKnown(path, view.Data)
+		same := err == nil && w.isKnown(path, view.Data) ||
+			errors.Is(err, tiers.ErrNoAuth) && !w.isListed(path)
 		w.mu.Unlock()
 		if !same {
 			return false

@@ -193,6 +193,25 @@ func TestDataPollReportsACLChangeDespiteRenewals(t *testing.T) {
 	}
 }
 
+func TestDataPollEndsAtWriteOfValueThatHasBecomeUnreadable(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, _ := newListingFixture(t)
+		took, changed := f.pollDuring("changes=data", 20*time.Second, func() {
+			writeOnly := []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Anyone}}
+			_, err := tiers.Do(t.Context(), f.tree, tiers.Txn{Ops: []tiers.Op{
+				{Kind: tiers.OpSetACL, Path: valuePath + "/b", ACL: writeOnly, Version: tiers.AnyVersion},
+			}})
+			if err != nil {
+				t.Error(err)
+			}
+			f.write("=/b=rotated")
+		})
+		if took != time.Second || !changed {
+			t.Errorf("the poll took %v and changed = %v, want 1s and true", took, changed)
+		}
+	})
+}
+
 func TestDataIndexOfLargeValueDependsOnItsData(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		x, value := largetest.New(t), largetest.Random(2<<20)
