@@ -420,7 +420,8 @@ paths:
           in: query
           description: >-
             The index field of the previous response. The request waits until a listed value is
-            written, or the list changes. Pass 0 at first and after status 404, which waits only
+            written, or the list changes. The change of an ACL takes up to 30 seconds to end it.
+            Pass 0 at first and after status 404, which waits only
             while the prefix does not exist.
           schema: {type: integer, format: int64, minimum: 0}
         - {$ref: "#/components/parameters/wait"}
