@@ -35,7 +35,7 @@ import (
 // cluster operations, such as [Node.Backup] and [Node.ChangeRoutes], to a voter. Methods that
 // describe the local member, such as [Node.Metrics], behave as on an agent.
 type Node struct {
-	locals
+	locals //nolint:unused // apptier.Local finds it through an interface
 
 	name    string
 	log     *slog.Logger
@@ -59,7 +59,7 @@ type Node struct {
 }
 
 // locals is embedded under this name, so that it does not become an exported field.
-type locals = apptier.Locals
+type locals = apptier.Locals //nolint:unused // see the field
 
 // backend is the role-specific implementation of a Node: a member, an agentNode or an autoNode.
 type backend interface {
