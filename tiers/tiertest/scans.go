@@ -46,12 +46,13 @@ var scans = []test{
 	}},
 }
 
-// scans reports whether the tier accepts scans. A client may learn that only from its member.
+// scans reports whether the tier accepts scans. A client may learn that only from its member, so
+// the probe reads ACLs, which no cache serves.
 func (e *env) scans() bool {
 	if !tiers.Scans(e.tier, e.base) {
 		return false
 	}
-	_, err := e.read(tiers.Query{Path: e.base, Want: tiers.WantScan, Scan: &tiers.Scan{Want: tiers.WantNothing}})
+	_, err := e.read(tiers.Query{Path: e.base, Want: tiers.WantScan, Scan: &tiers.Scan{Want: tiers.WantACL}})
 	return !errors.Is(err, tiers.ErrContract)
 }
 
