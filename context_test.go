@@ -36,6 +36,7 @@ var results = []error{
 	tiers.ErrInvalidACL, tiers.ErrEphemeral, tiers.ErrBadArguments, tiers.ErrQuotaExceeded,
 	tiers.ErrTooLarge, tiers.ErrBadValue, tiers.ErrNoWatcher, tiers.ErrBadPassword,
 	tiers.ErrRolledBack, tiers.ErrNotTried, tiers.ErrNoSpace, tiers.ErrContract, tiers.ErrNoHistory,
+	tiers.ErrNoChangeLog, tiers.ErrCompacted,
 	tiers.ErrNoRevision, tiers.ErrHasTTL, lock.ErrHeld, lock.ErrFree, lock.ErrNoLeader,
 	data.ErrNotHeld, large.ErrGone, discovery.ErrReplaced, release.ErrNoRelease, rollout.ErrNoRollout,
 }

@@ -16,6 +16,8 @@ var (
 	ErrQuotaExceeded = tiers.ErrQuotaExceeded // the write exceeds a quota
 	ErrContract      = tiers.ErrContract      // the path's tier does not support the operation
 	ErrHasTTL        = tiers.ErrHasTTL        // the configuration would expire with its znode
+	ErrNoChangeLog   = tiers.ErrNoChangeLog   // the path's route keeps no change log
+	ErrCompacted     = tiers.ErrCompacted     // the change log lacks commits after the cursor
 )
 
 // These errors are transient. Retry with a backoff, and stop when the context is done.

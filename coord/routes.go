@@ -42,6 +42,10 @@ var ErrNoTier = routing.ErrNoTier
 //   - AllowLocks bool makes an eventual route accept the znodes of well-known lock, election,
 //     semaphore and queue recipes, although such a lock can have several holders, and such a queue
 //     can deliver an item twice.
+//   - Changes int64 is the size in bytes of the route's change log, from 1 KiB to 16 GiB; see
+//     data.Changes. It applies to strong and readonly routes, from feature level 9. All logs
+//     together get at most an eighth of the memory budget. If it is 0, the route has no log. In a
+//     [RouteChange], 0 keeps the route's log, and a negative value deletes it.
 type Route = clusterconf.Route
 
 // DefaultRoutes returns the routes of a cluster for which none are configured.

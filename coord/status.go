@@ -85,6 +85,8 @@ type Status struct {
 	Members  []Member       `json:"members"`
 	Routes   []Route        `json:"routes"`
 	Sessions SessionsStatus `json:"sessions"`
+	// ChangeLogs describes the change logs of the routes that keep one. It is nil at an agent.
+	ChangeLogs []ChangeLogStatus `json:"change_logs,omitempty"`
 	// Agents is the number of agents connected to this member.
 	Agents int `json:"agents"`
 	// Watches is the number of watches set on this member. A recursive watch that covers several
@@ -106,6 +108,13 @@ type Status struct {
 	Refusals      []Refusal `json:"refusals,omitempty"`
 	RefusalsTotal int64     `json:"refusals_total,omitempty"`
 }
+
+// ChangeLogStatus describes the change log of a route; see [Route]. Its fields are:
+//
+//   - Prefix string identifies the route.
+//   - Bytes int64 is the log's current size.
+//   - Capacity int64 is Route.Changes, or less if the memory budget limits the logs.
+type ChangeLogStatus = strong.ChangeLogStats
 
 // Kept counts the ephemeral znodes that are retained for a member that is down or unreachable.
 // Their sessions would have expired by now, unless the clients failed over to another member. Its
@@ -196,7 +205,7 @@ func (m *member) status() Status {
 		StalenessKnown: known,
 		Upgrade:        m.outlook(), Routes: m.settings().Routes, Sessions: SessionsStatus{Hosted: hosted,
 			Local: hosted - opened, Opened: opened},
-		Agents:  m.agents.Agents(),
+		Agents: m.agents.Agents(), ChangeLogs: m.strong.ChangeLogs(),
 		Watches: m.clientWatches(r.Watches.Watches + gossip.Watches),
 		Tree: TreeStatus{Znodes: r.Tree.Znodes, Ephemerals: r.Tree.Ephemerals,
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes,

@@ -45,7 +45,7 @@ func (v *memberBackend) respondOverview(
 		return admin.Overview{}, errors.New("this instance is not a voter")
 	}
 	return admin.Overview{
-		Leads: s.Leader == s.Member, Routes: admin.RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince},
+		Leads: s.Leader == s.Member, Routes: admin.RoutesOf(&s),
 		Upgrade: s.Upgrade, Quarantined: v.quarantinedMembers(node),
 	}, nil
 }

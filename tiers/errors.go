@@ -53,6 +53,10 @@ var (
 	ErrNoHistory = ctxerr.NewResult("version history is not enabled for this path")
 	// ErrNoRevision means that the requested version never existed or is no longer retained.
 	ErrNoRevision = ctxerr.NewResult("version is not in the retained history")
+	// ErrNoChangeLog means that the path's route is not configured to keep a change log.
+	ErrNoChangeLog = ctxerr.NewResult("the route has no change log")
+	// ErrCompacted means that a change log does not have every commit after the reader's cursor.
+	ErrCompacted = ctxerr.NewResult("the change log does not cover the cursor")
 	// ErrHasTTL means that configuration was not written, because it would expire with its znode.
 	// Package config returns it; tiers accept such a write, as ZooKeeper does.
 	ErrHasTTL = ctxerr.NewResult("znode has a TTL")

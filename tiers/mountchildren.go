@@ -21,7 +21,7 @@ func (r *table) mountMerger(ctx context.Context, q *Query) func(*View) {
 	}
 	names := r.mounts(q.Path)
 	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
-		q.Want == WantLosses {
+		q.Want == WantLosses || q.Want == WantChanges {
 		return nil
 	}
 	if q.Want == WantChildren && q.Contender == "" {

@@ -33,5 +33,6 @@ func (s *storedReceipt) load() (r Receipt) {
 func (v *View) isZero() bool {
 	return v.Zxid == 0 && v.Staleness == 0 && v.Data == nil && v.Children == nil && v.Count == 0 &&
 		!v.Armed && !v.Unchecked && !v.HasTTL && !v.MarksTTLs && v.ACL == nil && v.Stat == Stat{} &&
-		v.History == nil && v.Losses == nil && v.Seq == 0 && v.Parts == nil && v.Page == nil
+		v.History == nil && v.Losses == nil && v.Seq == 0 && v.Parts == nil && v.Page == nil &&
+		v.Changes == nil
 }

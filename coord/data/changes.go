@@ -1,82 +1,123 @@
 package data
 
 import (
-	"maps"
-	"strings"
-	"sync"
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
 
-	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/changelog"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// minTrackedPaths is the minimum number of changed paths that a watch tracks individually before it
-// falls back to a full scan.
-const minTrackedPaths = 4096
-
-// changes collects the paths that a Watch must read again. It implements tiers.Watcher, so its
-// methods must not block.
-type changes struct {
-	top   string
-	below string // path prefix of the descendants of top
-	deep  bool   // track all descendants, not only direct children
-	wake  notify.Signal
-
-	mu    sync.Mutex
-	all   bool                // a full scan is needed and paths is unused; guarded by mu
-	paths map[string]struct{} // guarded by mu
-	limit int                 // maximum size of paths; guarded by mu
+// Commit holds all changes that one transaction, or one expiry, has made below a path.
+type Commit struct {
+	// Zxid identifies the commit, and is the cursor from which [Changes] continues after it.
+	Zxid tiers.Zxid
+	// Changes is sorted by path.
+	Changes []Change
+	// Hidden is the number of further changes, which ACLs hide from the caller.
+	Hidden int
 }
 
-func newChanges(top string, deep bool) *changes {
-	return &changes{top: top, below: join(top, ""), deep: deep, wake: notify.NewSignal(), all: true,
-		limit: minTrackedPaths}
+// Change is the net effect of a [Commit] on one znode. Old does not exist for a creation, and New
+// does not exist for a deletion; see [Znode.Exists]. If the commit has deleted the znode and created
+// it again, they have a different Stat.Czxid.
+//
+// Their Value is nil for a large value, and in a commit that exceeds 16 MiB with its values.
+// Stat.DataLength is the size in all cases. Stat.NumChildren and Stat.Cversion are 0.
+type Change struct {
+	Path     string
+	Old, New Znode
 }
 
-// Notify implements tiers.Watcher. An event for the watched path itself triggers a full scan,
-// because tiers use such an event to signal that notifications may have been missed.
-func (c *changes) Notify(ev tiers.Event) {
-	if ev.Path != c.top {
-		name, ok := strings.CutPrefix(ev.Path, c.below)
-		if !ok || !c.deep && strings.Contains(name, "/") {
+// Changes yields every commit after the given zxid that creates, deletes or writes a znode at or
+// below path, once and in order. It then waits for further commits, until ctx is done or the caller
+// breaks out of the loop. That includes the commits of ZooKeeper clients, the end of a session and
+// the expiry of a TTL, but no change of an ACL. The znode does not have to exist.
+//
+// The route of path must keep a change log; see coord.Route. The first cursor is Subtree.Zxid, or
+// the Event.Zxid of a consistent mark, and later ones are Commit.Zxid. A cursor is valid at every
+// member, and across restarts. While only other paths change, Changes yields an empty commit about
+// once a second, so that a stored cursor can keep up with the log.
+//
+// A change is hidden unless the caller may read both of its states, and also the current znode and
+// its ancestors up to path, where they exist.
+//
+// Changes keeps waiting during leader elections, reconnections and loss of quorum. Any other error
+// is yielded and ends the iteration:
+//
+//   - strata.ErrCompacted: the log no longer has every commit after the cursor, because the consumer
+//     has fallen behind, or because a restore or a route change has restarted the log. Read the
+//     current state, and continue from its zxid.
+//   - strata.ErrNoChangeLog: the route keeps no log.
+//   - strata.ErrContract: the route is neither strong nor readonly, or another one begins below path.
+//   - strata.ErrNoAuth: path itself is unreadable.
+func Changes(ctx context.Context, t Tree, path string, after tiers.Zxid) iter.Seq2[Commit, error] {
+	return func(yield func(Commit, error) bool) {
+		const what = "read changes"
+		if err := checkPath(what, path); err != nil {
+			yield(Commit{}, err)
 			return
 		}
-	}
-	c.mu.Lock()
-	switch {
-	case c.all:
-	case ev.Path == c.top, len(c.paths) >= c.limit:
-		c.all, c.paths = true, nil
-	default:
-		if c.paths == nil {
-			c.paths = make(map[string]struct{})
+		if after < 0 {
+			yield(Commit{}, opError(what, path, fmt.Errorf("%w: the cursor %d is negative",
+				tiers.ErrBadArguments, after)))
+			return
 		}
-		c.paths[ev.Path] = struct{}{}
+
+		r := changelog.NewReader(t.Tier(), path, after)
+		defer r.Close()
+		if err := yieldCommits(ctx, r, after, yield); err != nil && ctx.Err() == nil {
+			yield(Commit{}, opError(what, path, err))
+		}
 	}
-	c.mu.Unlock()
-	c.wake.Set()
 }
 
-// take returns and clears the pending changes. It sets the tracking limit to the number of known
-// znodes, so that a full scan never costs more than the events that triggered it.
-func (c *changes) take(known int) (all bool, paths map[string]struct{}) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	all, paths = c.all, c.paths
-	c.all, c.paths, c.limit = false, nil, max(known, minTrackedPaths)
-	return all, paths
+// yieldCommits yields what r reads after the cursor. It returns nil if the consumer has stopped.
+func yieldCommits(
+	ctx context.Context, r *changelog.Reader, cursor tiers.Zxid, yield func(Commit, error) bool,
+) error {
+	var backoff retry.Backoff
+	for ctx.Err() == nil {
+		page, err := r.Read(ctx)
+		if err == nil {
+			commits := page.Commits
+			if len(commits) == 0 && page.After > cursor {
+				commits = []tiers.LoggedCommit{{Zxid: page.After}}
+			}
+			for i := range commits {
+				cursor = commits[i].Zxid
+				if ctx.Err() != nil || !yield(commitOf(&commits[i]), nil) {
+					return nil
+				}
+			}
+			backoff.Reset()
+			err = r.Wait(ctx)
+		}
+		if retry.Transient(err) {
+			err = retry.Sleep(ctx, backoff.Next())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// restore puts back the changes that take returned, after a failed attempt to read them.
-func (c *changes) restore(all bool, paths map[string]struct{}) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.all = c.all || all || len(c.paths)+len(paths) > c.limit; c.all {
-		c.paths = nil
-		return
+// commitOf returns a copy of c that the consumer owns.
+func commitOf(c *tiers.LoggedCommit) Commit {
+	znode := func(path string, s *tiers.LoggedState) Znode {
+		if !s.Exists {
+			return Znode{}
+		}
+		return Znode{Path: path, Value: bytes.Clone(s.Data), Stat: s.Stat}
 	}
-	if c.paths == nil {
-		c.paths = paths
-		return
+	commit := Commit{Zxid: c.Zxid, Hidden: c.Hidden, Changes: make([]Change, len(c.Changes))}
+	for i := range c.Changes {
+		x := &c.Changes[i]
+		commit.Changes[i] = Change{x.Path, znode(x.Path, &x.Old), znode(x.Path, &x.New)}
 	}
-	maps.Copy(c.paths, paths)
+	return commit
 }

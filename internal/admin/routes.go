@@ -17,12 +17,19 @@ type RoutesAnswer struct {
 	// Since is when the cluster adopted these routes. It is nil in a dry run, or if the cluster has
 	// not committed any routes yet.
 	Since *time.Time `json:"since"`
+	// ChangeLogs describes the routes' change logs. It is nil in the response to a change.
+	ChangeLogs []coord.ChangeLogStatus `json:"change_logs,omitempty"`
 	// Effects lists the path prefixes that the change switches between Raft replication and gossip
 	// replication (the eventual tier).
 	Effects []RouteEffect `json:"effects,omitempty"`
 	// Move is set if the change carries existing znodes over to their new tier. Otherwise they
 	// stay in their previous tier, where clients can no longer see them.
 	Move *coord.MovePlan `json:"move,omitempty"`
+}
+
+// RoutesOf returns the routes in the status of a member.
+func RoutesOf(s *Status) RoutesAnswer {
+	return RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince, ChangeLogs: s.ChangeLogs}
 }
 
 // RouteEffect describes how a route change affects the paths under a prefix, excluding those that a
@@ -47,7 +54,7 @@ func (h *handler) routes(w http.ResponseWriter, r *http.Request) {
 		respond(w, o.Routes, err)
 		return
 	}
-	httpjson.WriteIndented(w, RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince})
+	httpjson.WriteIndented(w, RoutesOf(&s))
 }
 
 // changeRoutes serves POST /v1/routes, which requires the header "Strata-Confirm: routes". A

@@ -119,6 +119,8 @@ type Status struct {
 	// RoutesSince is when the cluster adopted Routes. It is nil if the cluster has not committed
 	// any routes yet, in which case Routes are the locally configured ones.
 	RoutesSince *time.Time `json:"routes_since"`
+	// ChangeLogs describes the change logs of the routes that keep one. An agent omits it.
+	ChangeLogs []coord.ChangeLogStatus `json:"change_logs,omitempty"`
 
 	Connections int `json:"connections"` // open client connections to this process
 	Agents      int `json:"agents"`      // agents connected to this process

@@ -46,7 +46,7 @@ func ParseRoute(spec string) (Route, error) {
 // setOption parses one option of the form KEY or KEY=VALUE.
 func (r *Route) setOption(option string) error {
 	key, value, _ := strings.Cut(option, "=")
-	hasHistory := r.Tier == TierStrong || r.Tier == TierReadonly
+	replicated := IsReplicated(r.Tier)
 	switch {
 	case key == "max-staleness" && r.Tier == TierReadonly:
 		d, err := confparse.ParseDuration(value)
@@ -54,7 +54,7 @@ func (r *Route) setOption(option string) error {
 			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)
 		}
 		r.MaxStaleness = d
-	case key == "history" && hasHistory:
+	case key == "history" && replicated:
 		n, err := strconv.Atoi(value)
 		if value == "none" {
 			n, err = -1, nil
@@ -66,16 +66,25 @@ func (r *Route) setOption(option string) error {
 				value, MaxHistory)
 		}
 		r.History = n
-	case key == "history-age" && hasHistory:
+	case key == "history-age" && replicated:
 		d, err := parseAge(value)
 		if err != nil {
 			return err
 		}
 		r.HistoryAge = d
+	case key == "changes" && value == "none":
+		r.Changes = -1
+	case key == "changes" && replicated:
+		n, err := confparse.ParseBytes(value)
+		if err != nil || n < MinChanges || n > MaxChanges {
+			return fmt.Errorf("changes=%s: want the size of the change log, from %s to %s, or none",
+				value, FormatSize(MinChanges), FormatSize(MaxChanges))
+		}
+		r.Changes = n
 	case option == "allow-locks" && r.Tier == TierEventual:
 		r.AllowLocks = true
 	default:
-		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, readonly also supports max-staleness=DURATION, and eventual supports allow-locks, without a value", key, r.Tier)
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER, history-age=DURATION and changes=SIZE, readonly also supports max-staleness=DURATION, and eventual supports allow-locks, without a value", key, r.Tier)
 	}
 	return nil
 }

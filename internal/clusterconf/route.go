@@ -20,6 +20,9 @@ const (
 const (
 	// MaxHistory is the greatest number of previous versions that a route can keep per znode.
 	MaxHistory = 10_000
+	// MinChanges and MaxChanges limit the size of a route's change log, in bytes. The minimum
+	// catches a size that lacks its unit.
+	MinChanges, MaxChanges = 1 << 10, 16 << 30
 
 	// The number and the age of the previous znode versions that the default routes for
 	// configuration keep.
@@ -36,7 +39,8 @@ type Route struct {
 	MaxStaleness time.Duration
 	History      int
 	HistoryAge   time.Duration
-	AllowLocks   bool `json:",omitempty"`
+	AllowLocks   bool  `json:",omitempty"`
+	Changes      int64 `json:",omitempty"`
 }
 
 // String formats the route in the syntax of the --route flag.
@@ -57,7 +61,22 @@ func (r Route) String() string {
 	if r.AllowLocks {
 		text += ",allow-locks"
 	}
+	if r.Changes > 0 {
+		text += ",changes=" + FormatSize(r.Changes)
+	}
 	return text
+}
+
+// FormatSize formats a positive number of bytes exactly, in the largest possible binary unit.
+func FormatSize(bytes int64) string {
+	unit := ""
+	for _, larger := range []string{"KiB", "MiB", "GiB"} {
+		if bytes%1024 != 0 {
+			break
+		}
+		bytes, unit = bytes/1024, larger
+	}
+	return fmt.Sprintf("%d%s", bytes, unit)
 }
 
 // Defaults returns the routes of a cluster for which none are configured.
@@ -83,6 +102,16 @@ func IsReplicated(tier string) bool { return tier == TierStrong || tier == TierR
 func Unreplicated(routes []Route) (prefixes []string) {
 	for _, r := range routes {
 		if !IsReplicated(r.Tier) {
+			prefixes = append(prefixes, r.Prefix)
+		}
+	}
+	return prefixes
+}
+
+// Nested returns the prefixes of the routes below prefix, in the order of routes.
+func Nested(routes []Route, prefix string) (prefixes []string) {
+	for _, r := range routes {
+		if r.Prefix != prefix && tiers.AtOrBelow(r.Prefix, prefix) {
 			prefixes = append(prefixes, r.Prefix)
 		}
 	}

@@ -45,6 +45,7 @@ type routeJSON struct {
 	History      int      `json:"history,omitempty"`
 	HistoryAge   Duration `json:"history_age,omitempty"`
 	AllowLocks   bool     `json:"allow_locks,omitempty"`
+	Changes      int64    `json:"changes,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler. The result is an array even if routes is nil.
@@ -54,6 +55,7 @@ func (routes Routes) MarshalJSON() ([]byte, error) {
 		list = append(list, routeJSON{
 			Prefix: r.Prefix, Tier: r.Tier, MaxStaleness: Duration(r.MaxStaleness),
 			History: r.History, HistoryAge: Duration(r.HistoryAge), AllowLocks: r.AllowLocks,
+			Changes: r.Changes,
 		})
 	}
 	return json.Marshal(list)
@@ -68,6 +70,7 @@ func (routes *Routes) UnmarshalJSON(b []byte) error {
 		*routes = append(*routes, Route{
 			Prefix: r.Prefix, Tier: r.Tier, MaxStaleness: time.Duration(r.MaxStaleness),
 			History: r.History, HistoryAge: time.Duration(r.HistoryAge), AllowLocks: r.AllowLocks,
+			Changes: r.Changes,
 		})
 	}
 	return err

@@ -29,6 +29,7 @@ func (t *Tier) Backup(
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
 
+	s.OmitChanges()
 	info := BackupInfo{
 		Cluster: cluster, Member: t.cfg.Name, Zxid: s.Zxid(), Time: t.cfg.Clock().UTC(),
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// historyShare limits version history to 1/historyShare of the memory budget. Deleting znodes does
-// not free their history, which could otherwise keep the budget full.
-const historyShare = 4
+// The version history and the change logs are limited to these fractions of the memory budget.
+// Deleting znodes frees neither, so they could otherwise keep the budget full.
+const historyShare, changeLogShare = 4, 8
 
 // memoryMonitor applies Config.Memory to the tree.
 //
@@ -30,9 +30,9 @@ type memoryMonitor struct {
 	outbox *order.Outbox
 	stable disk.Stable
 
-	// historyTurn is a semaphore that serializes the log entries that replace the version history
-	// configuration. It is held during a commit, and waiting for a mutex would stop fake time.
-	historyTurn chan struct{}
+	// rulesTurn is a semaphore that serializes the log entries that configure the version history
+	// or the change logs. It is held during a commit, and waiting for a mutex would stop fake time.
+	rulesTurn chan struct{}
 }
 
 func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
@@ -40,7 +40,7 @@ func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
 		engine: t.engine, budget: t.cfg.Memory, tree: t.tree, outbox: t.outbox,
 		stable: disk.Stable{StableStore: t.stores.Stable, Disk: t.disk},
 
-		historyTurn: make(chan struct{}, 1),
+		rulesTurn: make(chan struct{}, 1),
 	}
 	m.budget.Track(membudget.Replicated, t.tree.Footprint)
 	b, err := m.stable.Get(storage.MemoryLimitKey)
@@ -118,20 +118,51 @@ func (m *memoryMonitor) evaluate() {
 	m.budget.SetCluster(lowest)
 }
 
-// resizeHistory fits the room for version history to the cap. The room is replicated, so that all
-// members evict the same versions. resizeHistory must be called on the leader.
-func (m *memoryMonitor) resizeHistory(term uint64) error {
+// fitChangeLogs returns the configuration in which the given logs share their part of the cap.
+func (m *memoryMonitor) fitChangeLogs(rules []ChangeLogRule) *tree.ChangeLogConfig {
+	config := &tree.ChangeLogConfig{Rules: rules}
+	config.Room = config.Size()
+	if limit := m.budget.Cluster().Bytes; limit > 0 {
+		config.Room = min(config.Room, limit/changeLogShare)
+	}
+	return config
+}
+
+// resizeEntry returns the entry that fits the room for the version history and for the change logs
+// to the cap, or nil if both fit.
+func (m *memoryMonitor) resizeEntry() *tree.Entry {
+	var e tree.Entry
 	room := min(membudget.MaxHistoryBytes, m.budget.Cluster().Bytes/historyShare)
-	if h := m.tree.HistoryConfig(); room == 0 || h == nil || h.Room == room {
+	if h := m.tree.HistoryConfig(); room != 0 && h != nil && h.Room != room {
+		e.History = &History{Room: room, Rules: h.Rules}
+	}
+	if logs := m.tree.ChangeLogConfig(); logs != nil {
+		if fitted := m.fitChangeLogs(logs.Rules); fitted.Room != logs.Room {
+			e.ChangeLogs = fitted
+		}
+	}
+	if e.History == nil && e.ChangeLogs == nil {
 		return nil
 	}
-	m.historyTurn <- struct{}{}
-	defer func() { <-m.historyTurn }()
+	return &e
+}
+
+// resize commits the result of resizeEntry. The room is replicated, so that all members evict the
+// same versions and changes. resize must be called on the leader.
+func (m *memoryMonitor) resize(term uint64) error {
+	if m.resizeEntry() == nil {
+		return nil
+	}
+	m.rulesTurn <- struct{}{}
+	defer func() { <-m.rulesTurn }()
 	// The entry repeats the rules, so first wait for earlier entries, which may change them.
 	if err := m.commit(new(tree.Entry)); err != nil || m.leaderTerm() != term {
 		return err
 	}
-	return m.commit(&tree.Entry{History: &History{Room: room, Rules: m.tree.HistoryConfig().Rules}})
+	if e := m.resizeEntry(); e != nil {
+		return m.commit(e)
+	}
+	return nil
 }
 
 // run updates the budget every heartbeat until ctx is canceled.
@@ -141,8 +172,8 @@ func (m *memoryMonitor) run(ctx context.Context) {
 		m.budget.Review()
 		if term := m.leaderTerm(); term != 0 {
 			m.evaluate()
-			if err := m.resizeHistory(term); err != nil {
-				m.log.Debug("failed to fit the version history to the memory budget", "err", err)
+			if err := m.resize(term); err != nil {
+				m.log.Debug("failed to fit the version history and the change logs to the memory budget", "err", err)
 			}
 		}
 		switch s := m.budget.Status(); {

@@ -71,7 +71,7 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 			return nil, fmt.Errorf("%w: %s is reserved for the server",
 				tiers.ErrBadArguments, r.Prefix)
 		}
-		keepHistory(&r, clusterconf.Lookup(old, r.Prefix))
+		keepOptions(&r, old)
 		routes = append(slices.DeleteFunc(routes,
 			func(o Route) bool { return o.Prefix == r.Prefix }), r)
 	}

@@ -50,16 +50,24 @@ func AddToDefaults(routes []Route) []Route {
 }
 
 // override returns base with the given routes added or replaced, in no particular order. As in a
-// route change, each of those keeps the history of its paths unless it specifies one.
+// route change, each of those keeps the options that it does not specify; see keepOptions.
 func override(base, routes []Route) []Route {
 	all := slices.DeleteFunc(slices.Clone(base), func(b Route) bool {
 		return slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == b.Prefix })
 	})
 	for _, r := range routes {
-		keepHistory(&r, clusterconf.Lookup(base, r.Prefix))
+		keepOptions(&r, base)
 		all = append(all, r)
 	}
 	return all
+}
+
+// keepOptions gives r the history and the change log that its paths have under the previous routes,
+// unless it specifies its own.
+func keepOptions(r *Route, previous []Route) {
+	was := clusterconf.Lookup(previous, r.Prefix)
+	keepHistory(r, was)
+	keepChangeLog(r, was)
 }
 
 // Complete validates routes and returns a sorted copy that has a route for "/". If routes is empty,
@@ -91,7 +99,7 @@ func Complete(routes []Route) ([]Route, error) {
 			return nil, fmt.Errorf("coord: route %s: AllowLocks applies only to %s routes",
 				r.Prefix, TierEventual)
 		}
-		if err := checkHistory(r); err != nil {
+		if err := errors.Join(checkHistory(r), checkChangeLog(r)); err != nil {
 			return nil, err
 		}
 	}

@@ -46,6 +46,7 @@ var sentinels = []error{
 	20: tiers.ErrStale, 21: tiers.ErrContract, 22: tiers.ErrClosed, 23: tiers.ErrSealed,
 	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
 	27: sessioninfo.ErrNoIDs, 28: locknames.ErrMisordered, 29: sessioninfo.ErrEnded,
+	30: tiers.ErrNoChangeLog, 31: tiers.ErrCompacted,
 }
 
 // wireTexts holds the messages that are sent for some unwrapped sentinel errors. They differ from

@@ -29,6 +29,8 @@ var statuses = []Mapping{
 	{tiers.ErrEphemeral, http.StatusConflict},
 	{tiers.ErrHasTTL, http.StatusConflict},
 	{tiers.ErrNoHistory, http.StatusConflict},
+	{tiers.ErrNoChangeLog, http.StatusConflict},
+	{tiers.ErrCompacted, http.StatusGone},
 	{tiers.ErrContract, http.StatusConflict},
 	{tiers.ErrBadValue, http.StatusUnprocessableEntity},
 	{tiers.ErrTooLarge, http.StatusRequestEntityTooLarge},

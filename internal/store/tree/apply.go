@@ -68,9 +68,9 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 	return 0, nil
 }
 
-// commit finalizes the pending changes with zxid z, adds them to the version histories and fires
-// their watch events. The transaction argument is nil if no client made the changes, as in a
-// session expiry.
+// commit finalizes the pending changes with zxid z, adds them to the version histories and the
+// change logs, and fires their watch events. The transaction argument is nil if no client made the
+// changes, as in a session expiry.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.changes.recordFeedChanges(&t.history, z)
@@ -78,6 +78,9 @@ func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 		t.losses.update(&t.changes, by)
 	}
 	t.changes.recordVersions(from, by)
+	if t.logs.config != nil {
+		t.logChanges(z)
+	}
 	t.summary.update(&t.content)
 	if t.Quarantined() == nil {
 		t.changes.markHeads()

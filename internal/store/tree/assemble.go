@@ -201,6 +201,9 @@ func (l *loader) finish() error {
 	if err := l.histories.finish(&l.content, l.own.isACL); err != nil {
 		return err
 	}
+	if err := l.logLoader.finish(&l.logs); err != nil {
+		return err
+	}
 	for id := range l.sessions.live.each {
 		if l.sessions.ended.has(id) {
 			return fmt.Errorf("%w: session %v is recorded as both live and ended", ErrCorrupt, id)

@@ -26,7 +26,8 @@ type Checksum struct {
 	Znodes   uint64 // paths, data, ACLs and stats
 	Sessions uint64 // live sessions, and the number of ended ones
 	// Metadata covers the zxid, the time, the feature level, the settings, the cluster's secret,
-	// the registered members and their last transaction numbers.
+	// the registered members and their last transaction numbers, and the floor and the size of each
+	// change log.
 	Metadata uint64
 }
 
@@ -41,8 +42,8 @@ func (c *content) checksum() Checksum {
 	return Checksum{
 		Znodes:   c.znodeSum,
 		Sessions: hashWords(c.sessions.sum, c.sessions.ended.size),
-		Metadata: hashWords(
-			uint64(c.zxid), uint64(c.at), uint64(c.level), c.clusterHash, c.writes.originSum),
+		Metadata: c.logs.hash(hashWords(
+			uint64(c.zxid), uint64(c.at), uint64(c.level), c.clusterHash, c.writes.originSum)),
 	}
 }
 

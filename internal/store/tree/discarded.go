@@ -60,6 +60,9 @@ func (d *Discarded) Add(e *Entry) {
 	d.level = max(d.level, e.Level)
 	d.at = max(d.at, e.At)
 	d.zxid = max(d.zxid, e.FirstZxid) + tiers.Zxid(len(e.Expire)+len(e.Reap)+singleCommands)
+	if e.ChangeLogs != nil {
+		d.zxid++
+	}
 
 	for _, b := range e.Batches {
 		for i := range b.Txns {
@@ -227,5 +230,6 @@ func (d *Discarded) Reseed(at int64, key []byte, identity [16]byte) error {
 	// since the tree's older time, and so move ahead of the clock.
 	t.zxid = max(t.zxid, restoredZxid(d.zxid, 0, d.at, at, key))
 	t.history.Reset(uint64(t.zxid))
+	t.logs.restart(t.zxid)
 	return nil
 }

@@ -46,6 +46,8 @@ type Entry struct {
 	// FirstZxid is the zxid after which a new cluster starts. It takes effect only with Key.
 	FirstZxid tiers.Zxid
 	Terminate tiers.SessionID // a session that an administrator ends; see Tree.Terminate
+	// ChangeLogs replaces the configuration of the change logs; see Tree.SetChangeLogs.
+	ChangeLogs *ChangeLogConfig
 }
 
 // Batch holds consecutively numbered transactions that one incarnation of a member has submitted.
@@ -98,7 +100,8 @@ const (
 	rewindField
 	graftField
 	firstZxidField // this and the following field require feature level 5
-	terminateField // the highest count
+	terminateField
+	changeLogsField // the highest count; it requires feature level 9
 )
 
 // These are the minimum encoded sizes of array elements. The decoder rejects an array length that
@@ -158,6 +161,8 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	// The last field that is set determines how many are encoded.
 	fields := minFields
 	switch {
+	case e.ChangeLogs != nil:
+		fields = changeLogsField
 	case e.Terminate != 0:
 		fields = terminateField
 	case e.FirstZxid != 0:
@@ -263,6 +268,9 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	if fields >= terminateField {
 		b = appendInt(b, int64(e.Terminate))
 	}
+	if fields >= changeLogsField {
+		b = appendChangeLogConfig(b, e.ChangeLogs)
+	}
 	return addChecksum(b, start)
 }
 
@@ -348,9 +356,9 @@ func (r *reader) entry(e *Entry) {
 	fields := r.array(1)
 	switch {
 	case r.err != nil:
-	case fields > terminateField:
+	case fields > changeLogsField:
 		r.err = fmt.Errorf("%w: the log entry has %d fields, but this release supports %d",
-			ErrVersion, fields, terminateField)
+			ErrVersion, fields, changeLogsField)
 		return
 	case fields < minFields:
 		r.fail("an encoded record has too few fields")
@@ -458,6 +466,9 @@ func (r *reader) entry(e *Entry) {
 	}
 	if fields >= terminateField {
 		e.Terminate = tiers.SessionID(r.int())
+	}
+	if fields >= changeLogsField {
+		e.ChangeLogs = r.changeLogConfig()
 	}
 
 	if r.err == nil {

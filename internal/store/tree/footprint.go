@@ -43,11 +43,11 @@ func aclFootprint(size int) int64 { return aclBytes + aclEntryFactor*int64(size)
 
 func (c *content) footprint() int64 {
 	return c.znodeBytes + c.acls.bytes + c.pasts.bytes + childSetBytes*int64(len(c.lists)) +
-		sessionBytes*int64(c.sessions.live.size) + versionBytes*int64(c.pasts.versions)
+		sessionBytes*int64(c.sessions.live.size) + versionBytes*int64(c.pasts.versions) + c.logs.bytes()
 }
 
-// Footprint estimates the memory of the znodes, sessions and version histories in bytes. It takes
-// no lock.
+// Footprint estimates the memory of the znodes, sessions, version histories and change logs in
+// bytes. It takes no lock.
 func (t *Tree) Footprint() int64 { return t.summary.footprint.Load() }
 
 // MaxGrowth estimates how many bytes txn adds to Footprint if it replaces and deletes nothing.

@@ -46,11 +46,13 @@ const (
 	// Level8 refuses a lock request of Curator that Curator would sort ahead of an earlier
 	// contender; see locknames.Census.
 	Level8 Level = 8
+	// Level9 adds the change logs of routes; see changeLog.
+	Level9 Level = 9
 	// OldestLevel is the lowest feature level at which this release serves. Every leader raises the
 	// cluster to it, so lower levels occur only while a log of an earlier release is replayed.
 	OldestLevel Level = 7
 	// NewestLevel is the highest feature level that this release supports.
-	NewestLevel Level = 8
+	NewestLevel Level = 9
 )
 
 // Level returns the cluster's feature level. It takes no lock.

@@ -68,12 +68,12 @@ func TestNewerFormatsReturnErrVersion(t *testing.T) {
 		t.Errorf("DecodeEntry of a raise to an unknown level = %v, want ErrVersion that names the level",
 			err)
 	}
-	full := AppendEntry(nil, &Entry{Terminate: 1})
-	fields, ok := bytes.CutPrefix(full[headerSize:], appendArray(nil, terminateField))
+	full := AppendEntry(nil, &Entry{ChangeLogs: new(ChangeLogConfig)})
+	fields, ok := bytes.CutPrefix(full[headerSize:], appendArray(nil, changeLogsField))
 	if !ok {
-		t.Fatalf("entry = %x, want %d fields", full, terminateField)
+		t.Fatalf("entry = %x, want %d fields", full, changeLogsField)
 	}
-	more := append(appendArray(bytes.Clone(full[:headerSize]), terminateField+1), fields...)
+	more := append(appendArray(bytes.Clone(full[:headerSize]), changeLogsField+1), fields...)
 	if _, err = DecodeEntry(addChecksum(appendNil(more), 0)); !errors.Is(err, ErrVersion) {
 		t.Errorf("DecodeEntry with an extra field = %v, want ErrVersion", err)
 	}

@@ -52,6 +52,7 @@ type loader struct {
 	reapable     []string     // paths of the containers, TTL znodes and implicit parents
 	own          decoder      // decodes znodes in chunks with mixed records
 	histories    historyLoader
+	logLoader    changeLogLoader
 	maxFootprint int64 // see ReadImageWithin
 }
 
@@ -188,6 +189,10 @@ func (l *loader) record(r *reader) (done bool, err error) {
 		}
 	case recordPast, recordFormer, recordPasts:
 		ok = l.histories.record(&l.pasts, kind, r)
+	case recordChangeLogs:
+		ok = l.changeLogs(r)
+	case recordChange:
+		ok = l.loggedChange(r)
 	case recordMember:
 		n, m := r.uint32(), Member{Name: r.string()}
 		r.identity(&m.Identity)

@@ -80,7 +80,7 @@ func (z *state) skipSequence(l counterGap) {
 //   - The member registry, the members' transaction numbers and outcomes, the cluster's secret and
 //     ConfigPath come from old, because they describe the running members.
 //   - The feature level and the settings come from old. State of a higher level is dropped.
-//   - The zxid is greater than that of both states.
+//   - The zxid is greater than that of both states. The change logs of old restart at it.
 //   - Histories continue from old and include the changes made by this commit. A path that old
 //     does not know keeps the history from the backup.
 //   - A znode that differs from its counterpart in old has this commit as its mzxid or czxid, and
@@ -111,6 +111,7 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	}
 
 	c.level, c.settings = old.level, old.settings
+	c.logs = newChangeLogs(old.logs.config, c.zxid)
 	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.clone()
 	c.rehashCluster()
 
@@ -274,5 +275,6 @@ func (t *Tree) Reseed(at int64, key []byte, identity [16]byte) error {
 	config.data, config.mzxid = []byte{}, t.zxid
 	t.set(ConfigPath, config)
 	t.history.Reset(uint64(t.zxid))
+	t.logs.restart(t.zxid)
 	return nil
 }

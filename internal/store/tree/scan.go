@@ -38,8 +38,9 @@ func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) 
 		peek := reader{b: r.b}
 		fields, kind := peek.array(1), peek.uint()
 		switch {
-		case kind == recordPast, kind == recordFormer, kind == recordPasts:
-			return nil // histories have their own chunks
+		case kind == recordPast, kind == recordFormer, kind == recordPasts,
+			kind == recordChangeLogs, kind == recordChange:
+			return nil // histories and change logs have their own chunks
 		case kind >= recordKinds || fields != recordFields[kind]: // l.record reports it
 		case l.skipRecord(&peek, kind):
 			*r = peek

@@ -21,10 +21,10 @@ import (
 //
 // Integers are big-endian. A payload is a msgpack array of records, and each record is an array
 // that starts with its kind. The head record comes first. It is followed by members, origins, their
-// earlier incarnations, seals, sessions, runs of ended sessions, the outcome window, znodes and
-// histories. The order within each group depends only on the content, so equal trees produce
-// identical bytes. The last chunk contains only the end record. Child lists and other indexes are
-// rebuilt on load.
+// earlier incarnations, seals, sessions, runs of ended sessions, the outcome window, znodes,
+// histories and change logs. The order within each group depends only on the content, so equal
+// trees produce identical bytes. The last chunk contains only the end record. Child lists and other
+// indexes are rebuilt on load.
 const (
 	snapshotMagic = "strata\x00\x02" // format 2, used at FirstLevel so that 0.1.0 can read it
 	oldestFormat  = 1                // oldest format that can be read
@@ -55,10 +55,12 @@ const (
 	recordPasts              // counts of recordPast and recordFormer; follows them
 	recordClaimed            // like recordSession, then connection and its zxid; from Level3
 	recordTerminating        // id; follows the record of a terminating session; from Level5
+	recordChangeLogs         // their configuration, as in an entry, and each floor and size; from Level9
+	recordChange             // zxid, path, 1 if sizesOnly, old and new packed state; oldest first
 	recordKinds
 )
 
-var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 2, 4, 2, 3, 8, 2}
+var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 2, 4, 2, 3, 8, 2, 3, 6}
 
 var (
 	// ErrSnapshotting indicates that the previous snapshot has not been released yet.
@@ -88,6 +90,7 @@ type Snapshot struct {
 	ended    *endedSet
 	outcomes outcomes
 	seals    map[sealKey]struct{}
+	logs     changeLogs
 }
 
 // Snapshot captures the current state. It copies only small tables, such as the member list, so its
@@ -104,6 +107,7 @@ func (t *Tree) Snapshot() (*Snapshot, error) {
 		t: t, zxid: t.zxid, level: t.level,
 		znodes: t.znodes, sessions: t.sessions.live, ended: t.sessions.ended.clone(),
 		outcomes: t.writes.outcomes.clone(), seals: maps.Clone(t.writes.seals), pasts: t.pasts.all,
+		logs: t.logs.clone(),
 	}
 	s.encodeHead(&t.content)
 	t.znodes.begin()
@@ -229,6 +233,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.level > FirstLevel {
 		s.writePasts(c)
 	}
+	s.writeChangeLogs(c)
 
 	// The end record must be the only one in its chunk; see isLast.
 	c.buf = beginRecord(c.buf, recordEnd)
@@ -325,8 +330,7 @@ func appendSession(b []byte, id tiers.SessionID, s *session) []byte {
 }
 
 func appendZnode(b []byte, path string, s stored) []byte {
-	b = beginRecord(b, recordZnode)
-	return s.appendTo(appendBytesHeader(appendString(b, path), s.encodedLen()))
+	return appendState(appendString(beginRecord(b, recordZnode), path), s)
 }
 
 // walk encodes the entries of a table as they were when the snapshot was taken, in hash order. It

@@ -67,6 +67,7 @@ type content struct {
 	members  map[uint32]Member // small enough to copy for each snapshot
 	writes   writes
 	pasts    historyStore // previous versions; used only above FirstLevel
+	logs     changeLogs   // used only from Level9
 
 	// The following fields are derived from the fields above.
 	lists       map[string]*children // child sets by path, for znodes that have ever had children

@@ -28,9 +28,10 @@ type Hub struct {
 	// roots indexes the paths that have recursive watches, which also fire for changes to
 	// descendants. It is guarded by mu.
 	roots   paths.Index[*watchedPath]
-	watches int    // guarded by mu
-	fires   uint64 // counts events; see owner.lastEvent; guarded by mu
-	survey  survey // guarded by mu
+	floors  map[*watchedPath]pathFloor // only for paths in roots; guarded by mu
+	watches int                        // guarded by mu
+	fires   uint64                     // counts events; see owner.lastEvent; guarded by mu
+	survey  survey                     // guarded by mu
 	// spare is an empty slice that the next Fire reuses. It is guarded by mu.
 	spare []tiers.Watcher
 	muted func(path string) bool // see Mute; guarded by mu
@@ -48,7 +49,10 @@ const maxSpare = 1 << 17
 
 // New returns an empty hub.
 func New() *Hub {
-	return &Hub{byPath: make(map[string]*watchedPath), owners: make(map[tiers.Watcher]*owner)}
+	return &Hub{
+		byPath: make(map[string]*watchedPath), owners: make(map[tiers.Watcher]*owner),
+		floors: make(map[*watchedPath]pathFloor),
+	}
 }
 
 // Add registers a watch with one scope. It ignores ScopeAny and unknown scopes.
@@ -308,6 +312,7 @@ func (h *Hub) set(x *watch, to scopes) {
 		p.setRecursive(x, is)
 		if p.recursive == 0 {
 			h.roots.Remove(p.path)
+			delete(h.floors, p)
 		} else if is && p.recursive == 1 {
 			h.roots.Set(p.path, p)
 		}

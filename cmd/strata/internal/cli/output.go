@@ -66,8 +66,12 @@ func PrintRoutes(w io.Writer, routes []coord.Route) error {
 			promise += "; allow-locks (a lock can have several holders)"
 		}
 		if r.History > 0 {
-			_, options, _ := strings.Cut(r.String(), ",history")
-			promise += "; history" + options
+			history := coord.Route{History: r.History, HistoryAge: r.HistoryAge}
+			_, options, _ := strings.Cut(history.String(), ",")
+			promise += "; " + options
+		}
+		if r.Changes > 0 {
+			promise += "; changes=" + clusterconf.FormatSize(r.Changes)
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", r.Prefix, r.Tier, promise)
 	}

@@ -40,6 +40,7 @@ strong or readonly route, because it may be a lock. All members must be running.
   strata routes set /jobs=eventual --dry-run  # preview the change and the affected clients
   strata routes set /jobs=eventual --move --yes
   strata routes set /services/app=strong --move --yes
+  strata routes set /sched=strong,changes=64MiB --yes  # keep a change log
   strata routes remove /jobs --yes            # fall back to the parent prefix's route`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -58,7 +59,7 @@ strong or readonly route, because it may be a lock. All members must be running.
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
 			err := cli.PrintRoutes(cmd.OutOrStdout(), a.Routes)
-			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s\n", since)
+			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s%s\n", describeChangeLogs(&a), since)
 			return errors.Join(err, more)
 		},
 	}
@@ -119,7 +120,8 @@ func newRouteChange(
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			}
 			err = errors.Join(err, warnOfLowerZxids(cmd.ErrOrStderr(), &plan),
-				warnOfRemovedOptions(cmd.ErrOrStderr(), current.Routes, plan.Routes))
+				warnOfRemovedOptions(cmd.ErrOrStderr(), current.Routes, plan.Routes),
+				warnOfRestartedLogs(cmd.ErrOrStderr(), current.Routes, plan.Routes))
 			switch {
 			case err != nil:
 				return err
