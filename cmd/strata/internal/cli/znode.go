@@ -8,11 +8,11 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -80,56 +80,48 @@ func (c *ZnodeCommand) Print(cmd *cobra.Command, v any, text string) error {
 	return PrintAs(cmd.OutOrStdout(), c.Output, v, text)
 }
 
-// ZnodeRecord is the JSON output for a znode or a watch event.
+// ZnodeRecord is the JSON output for a znode or a watch event. It extends the record of the HTTP
+// API with the remaining metadata.
 type ZnodeRecord struct {
-	Event string `json:"event,omitempty"`
-	Path  string `json:"path"`
-	// At most one of Value and ValueBase64 is set.
-	Value       *string `json:"value,omitempty"`
-	ValueBase64 []byte  `json:"value_base64,omitempty"` // set if the value is not valid UTF-8
-	Hidden      int     `json:"hidden,omitempty"`       // number of znodes skipped because of ACLs
-	// Last and Zxid are the mark of a watch event, as in data.Event. Zxid is hexadecimal, and empty
-	// unless the mark is consistent.
-	Last bool   `json:"last,omitempty"`
-	Zxid string `json:"zxid,omitempty"`
+	api.WatchRecord
 	// HasTTL marks a TTL znode. Only "strata stat" sets it, because a Stat does not include it.
 	HasTTL bool `json:"has_ttl,omitempty"`
 	*statRecord
 }
 
+// statRecord has the fields of a Stat that api.Znode lacks.
 type statRecord struct {
-	Version     int32     `json:"version"`
-	Size        int32     `json:"size"` // in bytes
-	NumChildren int32     `json:"num_children"`
-	Created     time.Time `json:"created"`
-	Changed     time.Time `json:"changed"`
-	// hexadecimal session ID of an ephemeral's owner
-	Owner        string `json:"owner,omitempty"`
-	CreatedZxid  string `json:"created_zxid"` // all zxids are hexadecimal
-	ChangedZxid  string `json:"changed_zxid"`
-	ChildrenZxid string `json:"children_zxid"`
+	NumChildren  int32     `json:"num_children"`
+	Created      time.Time `json:"created"`
+	Changed      time.Time `json:"changed"`
+	ChildrenZxid string    `json:"children_zxid"`
+}
+
+func newStatRecord(s *tiers.Stat) *statRecord {
+	return &statRecord{
+		NumChildren: s.NumChildren, ChildrenZxid: s.Pzxid.String(),
+		Created: time.UnixMilli(s.Ctime).UTC(), Changed: time.UnixMilli(s.Mtime).UTC(),
+	}
 }
 
 // NewZnodeRecord returns the JSON record of a znode, without its value.
 func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
-	r := &ZnodeRecord{Path: path, statRecord: &statRecord{
-		Version: s.Version, Size: s.DataLength, NumChildren: s.NumChildren,
-		Created: time.UnixMilli(s.Ctime).UTC(), Changed: time.UnixMilli(s.Mtime).UTC(),
-		CreatedZxid: s.Czxid.String(), ChangedZxid: s.Mzxid.String(),
-		ChildrenZxid: s.Pzxid.String(),
-	}}
-	if s.EphemeralOwner != 0 {
-		r.Owner = s.EphemeralOwner.String()
+	z := api.NewZnode(nil, s)
+	z.Value = nil // even if the value is empty
+	return &ZnodeRecord{Path: path, Znode: z, statRecord: newStatRecord(s)}
+}
+
+// NewEventRecord returns the JSON record of a watch event.
+func NewEventRecord(e *data.Event) *ZnodeRecord {
+	r := &ZnodeRecord{WatchRecord: api.NewWatchRecord(e)}
+	if e.Kind == data.Present {
+		r.statRecord = newStatRecord(&e.Stat)
 	}
 	return r
 }
 
 // WithValue adds the value to r, in base64 if it is not valid UTF-8, and returns r.
 func (r *ZnodeRecord) WithValue(value []byte) *ZnodeRecord {
-	if utf8.Valid(value) {
-		r.Value = new(string(value))
-	} else {
-		r.ValueBase64 = value
-	}
+	r.SetValue(value)
 	return r
 }

@@ -179,18 +179,7 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	if format == "text" {
 		return cli.PrintText(w, eventText(e))
 	}
-	r := &cli.ZnodeRecord{Path: e.Path}
-	if e.Kind == data.Present {
-		r = cli.NewZnodeRecord(e.Path, &e.Stat)
-		if hasValue(e) {
-			r.WithValue(e.Value)
-		}
-	}
-	r.Event, r.Hidden, r.Last = e.Kind.String(), e.Hidden, e.Last
-	if e.Consistent {
-		r.Zxid = e.Zxid.String()
-	}
-	return cli.PrintJSONLine(w, r)
+	return cli.PrintJSONLine(w, cli.NewEventRecord(e))
 }
 
 // hasValue reports whether e includes its znode's value. The event of a large value has only its
