@@ -51,6 +51,7 @@ func (a *adminAPI) init(s *Server) {
 	a.locks.Sessions, a.requests.Sessions = &a.sessions, &a.sessions
 	a.shards.Stale, a.limits.Routes = s.isStale, s.routePrefixes
 	a.configuration.Routes = s.routePrefixes
+	a.znodes.Locks, a.znodes.Stopping = &a.holder, s.running.Done()
 	a.sessions.Init(a.queries)
 	// Let HTTP requests that are delayed by a rate limit occupy at most an eighth of the admin
 	// connections.

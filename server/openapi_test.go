@@ -67,6 +67,7 @@ func TestZnodeLockAndShardListsMatchOpenAPIDocument(t *testing.T) {
 
 			for target, want := range map[string]string{
 				"/v1/tree?path=/&head=true":    `"child_tiers"`,
+				"/v1/tree?path=/&values=true":  `"created_zxid"`,
 				"/v1/tree/find?below=/locks":   `"/locks/job"`,
 				"/v1/tree/find?like=none":      `"count":0`,
 				"/v1/locks":                    `"/locks/job"`,

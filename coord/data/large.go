@@ -17,6 +17,17 @@ func WithProgress(ctx context.Context, f func(done, total int64)) context.Contex
 	return large.WithProgress(ctx, f)
 }
 
+// OmitLarge makes [List] and [Txn.Get] skip the download of large (chunked) values, as [Watch] does.
+// The Value of such a znode is nil, and its Stat.DataLength is the value's size.
+func OmitLarge() Option { return func(o *options) { o.omitLarge = true } }
+
+// omitLarge applies [OmitLarge] to z, whose Value is the znode's raw data.
+func (z *Znode) omitLarge() {
+	if _, is := large.Size(z.Path, z.Value); is {
+		z.Value, z.Stat = nil, statOf(z.Path, &tiers.View{Data: z.Value, Stat: z.Stat})
+	}
+}
+
 // maxLargeReads limits the attempts to read a large value that keeps being replaced during the
 // read.
 const maxLargeReads = 10

@@ -12,10 +12,11 @@ import (
 //
 //	Put, Txn.Put        IfVersion, IfMzxid, IfCzxid, IfMissing, TTL
 //	Create, Txn.Create  Sequential, TTL
-//	List                WithValues, From, Prefix, Limit
+//	List                WithValues, From, Prefix, Limit, OmitLarge
 //	Delete              IfVersion, IfMzxid, IfCzxid, MissingOK, Recursive
 //	Txn.Delete          IfVersion, IfMzxid, IfCzxid, MissingOK
 //	Txn.Check           IfVersion, IfMzxid, IfCzxid, IfMissing
+//	Txn.Get             OmitLarge
 //	Watch               Recursive, OnFresh
 type Option func(*options)
 
@@ -25,6 +26,7 @@ type options struct {
 	listing
 	missingOK bool
 	recursive bool
+	omitLarge bool
 	onFresh   func(time.Time)
 }
 
@@ -41,7 +43,7 @@ func optionsOf(path string, opts ...Option) options {
 }
 
 // accepts is the set of options that apply to an operation.
-type accepts uint8
+type accepts uint16
 
 const (
 	acceptsComparison accepts = 1 << iota
@@ -52,6 +54,7 @@ const (
 	acceptsSequential
 	acceptsRecursive
 	acceptsOnFresh
+	acceptsOmitLarge
 
 	putOptions    = acceptsComparison | acceptsMissing | acceptsTTL
 	createOptions = acceptsTTL | acceptsSequential
@@ -78,6 +81,8 @@ func (o *options) validate(what string, allowed accepts) error {
 		problem = "Recursive applies only to the functions Delete and Watch"
 	case allowed&acceptsOnFresh == 0 && o.onFresh != nil:
 		problem = "OnFresh applies only to Watch"
+	case allowed&acceptsOmitLarge == 0 && o.omitLarge:
+		problem = "OmitLarge applies only to List and Txn.Get"
 	case o.missing && o.checks != nil:
 		problem = "IfMissing cannot be combined with a zxid condition"
 	case o.expires && (o.ttl <= 0 || o.ttl > tiers.MaxTTL):

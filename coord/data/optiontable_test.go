@@ -19,6 +19,7 @@ func TestOperationsAcceptOnlyTheirOwnOptions(t *testing.T) {
 		"IfMissing": data.IfMissing(), "TTL": data.TTL(time.Hour), "Sequential": data.Sequential(),
 		"WithValues": data.WithValues(), "From": data.From(""), "MissingOK": data.MissingOK(),
 		"Recursive": data.Recursive(), "OnFresh": data.OnFresh(func(time.Time) {}),
+		"OmitLarge": data.OmitLarge(),
 	}
 	onStrong(t, func(t *testing.T, tr *tree) {
 		const comparisons = "IfVersion IfMzxid IfCzxid "
@@ -42,7 +43,7 @@ func TestOperationsAcceptOnlyTheirOwnOptions(t *testing.T) {
 			"Delete": {comparisons + "MissingOK Recursive", func(o data.Option) error {
 				return data.Delete(ctx, tr, "/a", o)
 			}},
-			"List": {"WithValues From", func(o data.Option) error {
+			"List": {"WithValues From OmitLarge", func(o data.Option) error {
 				return firstError(data.List(ctx, tr, "/a", o))
 			}},
 			"Watch": {"Recursive OnFresh", func(o data.Option) error {
@@ -56,6 +57,9 @@ func TestOperationsAcceptOnlyTheirOwnOptions(t *testing.T) {
 			}},
 			"Txn.Delete": {comparisons + "MissingOK", func(o data.Option) error {
 				return commit(new(data.Txn).Delete("/a", o))
+			}},
+			"Txn.Get": {"OmitLarge", func(o data.Option) error {
+				return commit(new(data.Txn).Get("/a", o))
 			}},
 			"Txn.Check": {comparisons + "IfMissing", func(o data.Option) error {
 				return commit(new(data.Txn).Check("/a", o))

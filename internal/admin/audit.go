@@ -11,17 +11,22 @@ import (
 	"github.com/strata-coord/strata/internal/audit"
 )
 
+// opsPerRecord limits the operations of a transaction in one audit record. The record is repeated
+// for further ones, because log collectors truncate long lines.
+const opsPerRecord = 64
+
 // auditChange begins the audit record of a request that modifies state. The handler must use the
-// returned writer and request. The returned function logs the record.
+// returned writer and request. The returned function logs the record, with the operations of a
+// transaction.
 func (h *handler) auditChange(
 	w http.ResponseWriter, r *http.Request, who caller, rule auditLevel,
-) (_ http.ResponseWriter, _ *http.Request, record func()) {
+) (_ http.ResponseWriter, _ *http.Request, record func(ops []slog.Attr)) {
 	began, response := time.Now(), &statusRecorder{ResponseWriter: w, code: http.StatusOK}
 	request := &audit.Request{
 		Who: who.name, From: r.RemoteAddr, Admin: who.role == Changes,
 		Logged: h.cfg.Logger.Enabled(r.Context(), slog.LevelInfo),
 	}
-	return response, r.WithContext(request.Context(r.Context())), func() {
+	return response, r.WithContext(request.Context(r.Context())), func(ops []slog.Attr) {
 		writes, level := request.Finish(), slog.LevelInfo
 		if response.code == rule.renewed && len(writes) == 0 {
 			level = slog.LevelDebug
@@ -35,11 +40,19 @@ func (h *handler) auditChange(
 		if path := r.URL.Query().Get("path"); path != "" { // a search cannot find the escaped form
 			attrs = append(attrs, slog.String("path", audit.Path(path)))
 		}
-		if len(writes) > 0 {
-			attrs = append(attrs, slog.GroupAttrs("writes", writes...))
+
+		ctx := audit.Context(r.Context(), request.Admin)
+		for first := true; first || len(ops) > 0; first = false {
+			all, n := attrs, min(len(ops), opsPerRecord)
+			if n > 0 {
+				all = append(all, slog.GroupAttrs("ops", ops[:n]...))
+			}
+			if first && len(writes) > 0 {
+				all = append(all, slog.GroupAttrs("writes", writes...))
+			}
+			h.cfg.Logger.LogAttrs(ctx, level, "audit: change requested", all...)
+			ops = ops[n:]
 		}
-		h.cfg.Logger.LogAttrs(audit.Context(r.Context(), request.Admin), level,
-			"audit: change requested", attrs...)
 	}
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 
@@ -64,9 +65,9 @@ func (h *handler) serve(e *row, w http.ResponseWriter, r *http.Request) {
 		who, no := h.cfg.Access.admit(r, need)
 		h.cfg.Access.nameTokenFile(w, r, who)
 		if e.audit != unaudited && who.name != "" {
-			var record func()
+			var record func([]slog.Attr)
 			w, r, record = h.auditChange(w, r, who, e.audit)
-			defer record()
+			defer func() { record(httpapi.AuditedOperations(r)) }() // step 4 finds them
 		}
 		if no != nil {
 			h.auditDenial(r, who.name, no)
@@ -88,6 +89,9 @@ func (h *handler) serve(e *row, w http.ResponseWriter, r *http.Request) {
 	}
 
 	// 4. Record an application's traffic, and apply the rate limits.
+	if e.rate == transaction {
+		httpapi.ParseTxn(r)
+	}
 	if e.rate != operator {
 		x, admitted := h.cfg.Limits.Throttle(w, r,
 			httpapi.ThrottleOptions{Waits: isWaiter, Exempt: e.rate == lease})

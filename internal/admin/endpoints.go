@@ -124,11 +124,15 @@ func (h *handler) table() []section {
 
 		{"Znodes and locks", []row{
 			{"GET /v1/tree", readData, immediate, limited, unaudited, c.Tree.ServeZnode,
-				input{Single: "path like limit after", Booleans: "head"}, "Returns the metadata, ACL and children of a znode."},
+				input{Single: "path like prefix limit after", Booleans: "head values"}, "Returns the metadata, ACL and children of a znode."},
 			{"GET /v1/tree/value", readData, immediate, limited, unaudited, c.Tree.ServeValue,
 				input{Single: "path"}, "Returns the raw value of a znode."},
 			{"GET /v1/tree/find", readData, immediate, limited, unaudited, c.Tree.ServeFind,
 				input{Single: "below like", Booleans: "values"}, "Searches for znodes by path."},
+			{watchPattern, readData, stream, limited, unaudited, c.Tree.ServeWatch,
+				input{Single: "path"}, "Streams the state and the changes of a subtree."},
+			{"POST /v1/tree/txn", writeData, immediate, transaction, audited, c.Tree.ServeTxn,
+				input{Body: true}, "Applies a list of operations atomically."},
 			{"DELETE /v1/tree", writeData, immediate, limited, audited, c.Tree.ServeDelete,
 				input{Single: "path version changed_zxid", Booleans: "below", Conditions: true}, "Deletes a znode."},
 			{"GET /v1/locks", viewStatus, immediate, limited, unaudited, c.Locks.ServeHTTP,
@@ -257,6 +261,8 @@ func (h *handler) fallbacks(unknown http.HandlerFunc) []row {
 }
 
 const (
+	watchPattern = "GET /v1/tree/watch"
+
 	limitSelectors  = "client session identity tag path op"
 	limitParameters = limitSelectors + " rate bytes concurrent watches sessions for"
 

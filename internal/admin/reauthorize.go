@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/admin/httpapi"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,7 +22,7 @@ var errRevoked = errors.New("the caller's permissions were revoked during the re
 // reauthorize authorizes a request again when its response starts, and after each change of the
 // users. Otherwise a user who is removed or demoted meanwhile would receive data that was written
 // afterward. The handler must use the returned writer and request. After the handler, finish sends
-// any refusal, unless the response has started.
+// any refusal, unless the response has started. A watch receives it as its last line.
 func (h *handler) reauthorize(
 	w http.ResponseWriter, r *http.Request, need privilege, kind kind,
 ) (_ http.ResponseWriter, _ *http.Request, finish func()) {
@@ -51,6 +52,8 @@ func (h *handler) reauthorize(
 			clear(w.Header()) // drop the headers of the discarded response
 			maps.Copy(w.Header(), header)
 			gated.refused.send(w)
+		} else if r.Pattern == watchPattern {
+			httpapi.EndWatch(w, httpjson.WithStatus(gated.refused.code, errors.New(gated.refused.text)))
 		}
 	}
 }

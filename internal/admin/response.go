@@ -41,6 +41,8 @@ type response struct {
 	account  account
 	charged  bool // the budget may know account
 	reserved bool // the handler is running for the second time
+
+	held int64 // the memory of a stream, which is independent of the account
 }
 
 var _ delivery.Account = (*response)(nil)
@@ -76,6 +78,7 @@ func (x *response) returnSlot() {
 // close returns everything that the request holds.
 func (x *response) close() {
 	x.returnMemory()
+	x.Hold(0)
 	x.returnSlot()
 	if x.release != nil {
 		x.release()
@@ -137,6 +140,15 @@ func (x *response) call(e *row, r *http.Request) {
 func (x *response) Admit(m delivery.Memory) bool {
 	x.declared = true
 	return x.request.Method == http.MethodHead || x.leaveSlot() && x.pin(m)
+}
+
+// Hold implements delivery.Account.
+func (x *response) Hold(bytes int64) bool {
+	if bytes != x.held && !x.h.responses.hold(bytes-x.held) {
+		return false
+	}
+	x.held = bytes
+	return true
 }
 
 // leaveSlot tries once to exchange the slot for a place, and reports whether the response may

@@ -33,11 +33,15 @@ var errResponsesFull = httpjson.Errorf(http.StatusServiceUnavailable,
 // Any other read drops its response, and waits in a queue for a reservation of that size; see
 // [response]. While reads wait, responses whose clients have stopped reading are ended. Those that
 // make progress never are, because clients that retry would then keep ending each other.
+//
+// A stream holds the memory of its state for as long as its client likes. Streams therefore share
+// half of the budget, and never take the overdraft, so that they cannot lock out the reads.
 type responseBudget struct {
 	maxBytes func() int64
 
 	mu        sync.Mutex // guards the fields below, and those of each account
 	used      int64      // the bytes that count against maxBytes
+	streams   int64      // the part of used that streams hold
 	overdraft int64      // the bytes that do not
 	buffers   map[bufferID]*buffer
 	accounts  map[*account]struct{} // those that have pinned memory
@@ -119,6 +123,20 @@ func (b *responseBudget) unpin(a *account) {
 	}
 	b.remove(a)
 	b.grant(a.stalled)
+}
+
+// hold adds to the memory of the streams, and reports whether that was possible. A negative number
+// of bytes always succeeds.
+func (b *responseBudget) hold(bytes int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if bytes > 0 && b.streams+bytes > b.maxBytes()/2 {
+		return false
+	}
+	b.streams += bytes
+	b.used += bytes
+	b.grant(false)
+	return true
 }
 
 // reserve waits until a, which has pinned nothing, can pin the given number of bytes.

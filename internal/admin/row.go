@@ -101,6 +101,8 @@ const (
 	operator rateClass = 1 + iota
 	// limited endpoints are subject to rate limits.
 	limited
+	// A transaction is limited too, by the paths of the operations in its body.
+	transaction
 	// lease endpoints keep a lock or a registration accurate. Like session heartbeats, they are
 	// never throttled, because healthy clients would otherwise expire.
 	lease

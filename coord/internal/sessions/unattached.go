@@ -22,10 +22,14 @@ var (
 
 var _ sideband.LeaseRenewer = (*Manager)(nil)
 
-// RenewLease implements sideband.LeaseRenewer. It does not change the table.
+// RenewLease implements sideband.LeaseRenewer. It does not change the table. With a zero
+// r.Timeout, it only verifies the owner, and sends no heartbeat.
 func (m *Manager) RenewLease(ctx context.Context, r sideband.LeaseRenewal) (time.Duration, error) {
 	if err := m.verifyOwner(r.ID, r.Password, r.Seen); err != nil {
 		return 0, &tiers.OpError{Op: "session", Err: err}
+	}
+	if r.Timeout == 0 {
+		return 0, nil
 	}
 	if limit := m.clamp(r.Timeout); limit < r.Timeout {
 		return 0, &tiers.OpError{Op: "session", Err: aboveMaximumError(r.Timeout, limit)}

@@ -23,6 +23,13 @@ func TestRenewLeaseSendsHeartbeatOnlyForOwnerOfLiveSession(t *testing.T) {
 		want        error
 	}{
 		"live session": {},
+		"verification only": {
+			edit: func(_ *cluster, r *sideband.LeaseRenewal) { r.Timeout = 0 },
+		},
+		"verification of a wrong password": {
+			edit: func(_ *cluster, r *sideband.LeaseRenewal) { r.Timeout, r.Password = 0, nil },
+			want: tiers.ErrBadPassword,
+		},
 		"wrong password": {
 			edit: func(_ *cluster, r *sideband.LeaseRenewal) { r.Password[0]++ },
 			want: tiers.ErrBadPassword,
@@ -70,7 +77,7 @@ func TestRenewLeaseSendsHeartbeatOnlyForOwnerOfLiveSession(t *testing.T) {
 				if _, err := other.RenewLease(t.Context(), r); !errors.Is(err, x.want) {
 					t.Errorf("RenewLease = %v, want %v", err, x.want)
 				}
-				if want := x.want == nil; sent.Load() != want {
+				if want := x.want == nil && r.Timeout > 0; sent.Load() != want {
 					t.Errorf("heartbeat sent = %t, want %t", sent.Load(), want)
 				}
 				if _, hosted := other.Hosted(l.ID); hosted {

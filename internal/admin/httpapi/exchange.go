@@ -68,7 +68,7 @@ func (x *Exchange) record(to traffic.Sink) {
 		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.operation.Op.String(),
 		Path: x.operation.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.operation.Bytes,
 		Out:   x.bytes,
-		Watch: x.waits,
+		Watch: x.waits, Multi: x.operation.Multi,
 	}
 	if !x.waits {
 		r.Took = time.Since(x.begun)

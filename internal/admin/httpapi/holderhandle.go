@@ -25,6 +25,8 @@ const (
 	// minRenewTimeout is how long a PUT or DELETE waits for the cluster, or a fifth of the TTL if
 	// that is longer. The client then has time to try other servers.
 	minRenewTimeout = 2 * time.Second
+	// znodeDeleted explains the loss of a lock whose znode no longer exists.
+	znodeDeleted = "it has expired or was released or deleted"
 )
 
 // lockHandle identifies a grant. It contains the TTL, because attaching the session with a shorter
@@ -59,21 +61,27 @@ func (h lockHandle) grant(token int64, length time.Duration) lockGrant {
 }
 
 var errBadHandle = httpjson.BadRequest(
-	"the header Strata-Handle must contain the handle that POST returned for this path")
+	"the header Strata-Handle must contain the handle that POST returned for this lock")
 
+// parseLockHandle returns the handle in text, which must belong to the lock at path.
 func parseLockHandle(text, path string) (lockHandle, error) {
+	h, ok := decodeLockHandle(text)
+	if !ok || tiers.ParentPath(h.znode) != path {
+		return lockHandle{}, errBadHandle
+	}
+	return h, nil
+}
+
+func decodeLockHandle(text string) (_ lockHandle, ok bool) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(b) < 36 || binary.BigEndian.Uint32(b) != crc32.ChecksumIEEE(b[4:]) {
-		return lockHandle{}, errBadHandle
+		return lockHandle{}, false
 	}
 	h := lockHandle{
 		password: [16]byte(b[4:]), session: tiers.SessionID(binary.BigEndian.Uint64(b[20:])),
 		ttl: time.Duration(binary.BigEndian.Uint64(b[28:])), znode: string(b[36:]),
 	}
-	if h.ttl <= 0 || !tiers.ValidPath(h.znode) || tiers.ParentPath(h.znode) != path {
-		return lockHandle{}, errBadHandle
-	}
-	return h, nil
+	return h, h.ttl > 0 && tiers.ValidPath(h.znode)
 }
 
 func (l *httpLock) serveRelease(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
@@ -203,7 +211,7 @@ func (l *httpLock) readToken(
 	result, err := tiers.Uncached(l.tier).Follow(ctx, q, nil).Wait(ctx)
 	stat := &result.View.Stat
 	if errors.Is(err, tiers.ErrNoNode) || err == nil && stat.EphemeralOwner != h.session {
-		return 0, 0, l.lostError("it has expired or was released or deleted")
+		return 0, 0, l.lostError(znodeDeleted)
 	}
 	return int64(stat.Czxid), result.View.Zxid, err
 }

@@ -94,6 +94,9 @@ func (c *Limits) admit(r *http.Request, x *Exchange) (*gate.Ticket, *gate.Refusa
 
 // gateRequestOf maps r to the equivalent ZooKeeper request, for matching against limits.
 func gateRequestOf(r *http.Request) gate.Request {
+	if txn, ok := r.Body.(*txnBody); ok {
+		return txn.gateRequest()
+	}
 	x := gate.Request{Op: jute.OpSetData, Bytes: int(max(0, r.ContentLength)) + len(r.RequestURI)}
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:

@@ -30,10 +30,15 @@ const (
 	shownChildren = 10_000
 	// aclTimeout limits the wait for the ACL of a znode.
 	aclTimeout = time.Second
+	// clusterTimeout is how long a transaction, or the start of a watch, waits for the cluster.
+	clusterTimeout = 5 * time.Second
 )
 
-// Tree serves /v1/tree. The zero value is ready to use.
+// Tree serves /v1/tree. The zero value is ready to use, except for guarded transactions.
 type Tree struct {
+	Locks    *Holder         // verifies the handles that guard transactions
+	Stopping <-chan struct{} // ends the watches when it is closed
+
 	tree      atomic.Pointer[data.Tree] // nil before Start
 	searching sync.Mutex                // held by a search
 }
@@ -69,6 +74,12 @@ type shownZnode struct {
 	Children    []string `json:"children"`
 	ChildCount  int      `json:"child_count"`
 	ChildOffset int      `json:"child_offset,omitempty"`
+	// Znodes has the children of the page with their values, if the request has values=true. Hidden
+	// counts those that it omits, because the caller may not read them.
+	Znodes []api.ZnodeAt `json:"znodes,omitzero"`
+	Hidden int           `json:"hidden,omitempty"`
+	// Next is the parameter after of the next page, or empty on the last one.
+	Next string `json:"next,omitempty"`
 
 	mzxid tiers.Zxid
 }
@@ -99,7 +110,7 @@ func (z *Tree) serveJSON(
 }
 
 // ServeZnode serves GET /v1/tree?path=PATH. like=TEXT lists only the children whose names contain
-// TEXT; see childPage for paging.
+// TEXT; see listChildren and scanChildren for paging.
 func (z *Tree) ServeZnode(w http.ResponseWriter, r *http.Request) {
 	z.serveJSON(w, r, func(r *http.Request, t data.Tree) (any, error) {
 		znode, err := showZnode(r, t)
@@ -121,16 +132,13 @@ func showZnode(r *http.Request, t data.Tree) (*shownZnode, error) {
 	if !tiers.ValidPath(path) {
 		return nil, invalidPath("path", path, "/config")
 	}
-	names, err := data.Children(r.Context(), t, path)
-	if err != nil {
-		return nil, err
+	z := &shownZnode{Path: path, Children: []string{}}
+	withValues := httpinput.Bool(r, "values")
+	list := z.listChildren
+	if withValues {
+		list = z.scanChildren
 	}
-	if like := strings.ToLower(r.URL.Query().Get("like")); like != "" {
-		names = slices.DeleteFunc(names,
-			func(name string) bool { return !strings.Contains(strings.ToLower(name), like) })
-	}
-	first, end, err := childPage(r.URL.Query(), names)
-	if err != nil {
+	if err := list(r, t, r.URL.Query()); err != nil {
 		return nil, err
 	}
 	v, err := t.Tier().Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantData})
@@ -142,11 +150,10 @@ func showZnode(r *http.Request, t data.Tree) (*shownZnode, error) {
 		return nil, err
 	}
 
-	z := &shownZnode{
-		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
-		Changed: time.UnixMilli(v.Stat.Mtime).UTC(), ChangedZxid: v.Stat.Mzxid.String(),
-		Children:   append([]string{}, names[first:end]...),
-		ChildCount: len(names), ChildOffset: first, mzxid: v.Stat.Mzxid,
+	z.Version, z.Size, z.mzxid = v.Stat.Version, stat.DataLength, v.Stat.Mzxid
+	z.Changed, z.ChangedZxid = time.UnixMilli(v.Stat.Mtime).UTC(), v.Stat.Mzxid.String()
+	if withValues {
+		z.ChildCount = int(stat.NumChildren)
 	}
 	z.setTiers(t.Tier())
 	z.readACL(r.Context(), t)
@@ -187,21 +194,45 @@ func (z *shownZnode) setTiers(t tiers.Tier) {
 	}
 }
 
-// childPage returns the bounds of the page that a request selects from the sorted names: at most
-// limit=N names, starting after=NAME. A name, unlike an offset, stays valid while children change.
-func childPage(query url.Values, names []string) (first, end int, err error) {
-	limit := shownChildren
-	if text := query.Get("limit"); text != "" {
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > shownChildren {
-			return 0, 0, fmt.Errorf("limit=%q: want 1 to %d: %w", text, shownChildren,
-				tiers.ErrBadArguments)
-		}
+// listChildren fills in one page of the sorted names that the query selects: at most limit=N names,
+// starting after=NAME. A name, unlike an offset, stays valid while children change.
+func (z *shownZnode) listChildren(r *http.Request, t data.Tree, query url.Values) error {
+	names, err := data.Children(r.Context(), t, z.Path)
+	if err != nil {
+		return err
 	}
+	limit, err := pageLimit(query)
+	if err != nil {
+		return err
+	}
+	like, prefix := strings.ToLower(query.Get("like")), query.Get("prefix")
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return !strings.HasPrefix(name, prefix) || like != "" && !strings.Contains(strings.ToLower(name), like)
+	})
+
 	first, found := slices.BinarySearch(names, query.Get("after"))
 	if found {
 		first++
 	}
-	return first, min(len(names), first+limit), nil
+	z.Children = append(z.Children, names[first:min(len(names), first+limit)]...)
+	z.ChildCount, z.ChildOffset = len(names), first
+	if first+limit < len(names) {
+		z.Next = names[first+limit-1]
+	}
+	return nil
+}
+
+// pageLimit returns the maximum number of children in the response.
+func pageLimit(query url.Values) (int, error) {
+	text := query.Get("limit")
+	if text == "" {
+		return shownChildren, nil
+	}
+	limit, err := strconv.Atoi(text)
+	if err != nil || limit < 1 || limit > shownChildren {
+		return 0, fmt.Errorf("limit=%q: want 1 to %d: %w", text, shownChildren, tiers.ErrBadArguments)
+	}
+	return limit, nil
 }
 
 // readACL fills in the redacted ACL and HasTTL, unless they are unavailable. A partitioned agent

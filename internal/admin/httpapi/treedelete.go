@@ -40,12 +40,11 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 		version, err = strconv.ParseInt(q.Get("version"), 10, 32)
 		d.version = new(int32(version))
 	}
-	switch {
+	switch reserved := checkDeletable(d.path); {
 	case !tiers.ValidPath(d.path) || d.path == "/":
 		err = invalidPath("path", d.path, "/config/limits")
-	case tiers.AtOrBelow(d.path, "/zookeeper"):
-		err = fmt.Errorf("cannot delete %s: the path is reserved for ZooKeeper and Strata: %w",
-			d.path, tiers.ErrBadArguments)
+	case reserved != nil:
+		err = reserved
 	case err != nil:
 		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it, or no version and the ETag in If-Match: %w",
 			q.Get("version"), tiers.ErrBadArguments)

@@ -26,13 +26,24 @@ paths:
           in: query
           description: Lists only the children whose names contain this text, in any case.
           schema: {type: string}
+        - name: prefix
+          in: query
+          description: Lists only the children whose names start with this text.
+          schema: {type: string}
+        - name: values
+          in: query
+          description: >-
+            Adds `znodes`, the children of the page with their values and zxids. Only that page is
+            read, and it ends early at 4 MiB of paths and values, so continue until `next` is
+            absent. Pages are not a snapshot. It cannot be combined with `like`.
+          schema: {type: boolean}
         - name: limit
           in: query
           description: The maximum number of children to list. The default and the maximum are 10,000.
           schema: {type: integer, minimum: 1, maximum: 10000}
         - name: after
           in: query
-          description: Lists only the children whose names sort after this one.
+          description: Lists only the children whose names sort after this one. Pass the `next` of the previous page.
           schema: {type: string}
         - name: head
           in: query
@@ -142,6 +153,88 @@ paths:
                   whole: {type: boolean, description: False if the search timed out.}
                   hidden: {type: integer, description: "The number of unreadable znodes, whose subtrees were not searched."}
         default: {$ref: "#/components/responses/Error"}
+  /v1/tree/watch:
+    get:
+      summary: Stream the state and the changes of a subtree
+      description: >-
+        The stream has one JSON object per line: a `present` event for each znode, a `complete`
+        event, and then the changes. A slow reader skips intermediate states, and one that accepts
+        nothing for 30 seconds is disconnected. The znode need not exist. Only operators receive
+        `/zookeeper/strata`. Without a quorum, a new watch gets status 503, and an open one reports
+        a growing `staleness_ms`.
+      operationId: watchTree
+      parameters:
+        - {$ref: "#/components/parameters/path"}
+      responses:
+        "200":
+          description: >-
+            The events. `last` ends a group, and `zxid` marks a group that leads to exactly the
+            subtree at that zxid. A `heartbeat` arrives every second. An `error` ends the stream, for
+            example if the server stops, has no memory for the paths, or the user is removed.
+          content:
+            application/x-ndjson:
+              schema: {$ref: "#/components/schemas/WatchRecord"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/tree/txn:
+    post:
+      summary: Apply a list of operations atomically
+      description: >-
+        All paths must be on strong or readonly routes. The limits are 10,000 operations, a body of
+        32 MiB, the cluster's transaction size (4 MiB by default), and 32 MiB of values that are
+        read. Missing parents are created, and new znodes inherit the ACL of their parent.
+      operationId: commitTransaction
+      parameters:
+        - name: Strata-Handle
+          in: header
+          description: >-
+            The `handle` of a lock that must still be held when the transaction is applied. The
+            request does not renew the lock.
+          schema: {type: string}
+      requestBody:
+        description: >-
+          A JSON array of operations. Each has a `path` and an `op`: `put`, `create`, `delete`,
+          `check` or `get`. The schema `Operation` lists their other fields.
+        required: true
+        content:
+          application/json:
+            schema:
+              type: array
+              maxItems: 10000
+              items: {$ref: "#/components/schemas/Operation"}
+      responses:
+        "200":
+          description: >-
+            One result for each operation. It is empty for a delete, a check, or a get of a missing
+            znode.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [results]
+                properties:
+                  results:
+                    type: array
+                    items: {$ref: "#/components/schemas/ZnodeState"}
+        "409":
+          description: >-
+            A condition does not hold, or a znode is missing or exists. `Strata-Failed-Op` has the
+            index of the operation.
+          headers:
+            Strata-Failed-Op: {$ref: "#/components/headers/FailedOp"}
+          content: {text/plain: {schema: {type: string}}}
+        "410":
+          description: The lock of `Strata-Handle` is lost.
+          content: {text/plain: {schema: {type: string}}}
+        default:
+          description: >-
+            The body explains the error. 400: the request is invalid, or a route does not support
+            transactions. 403: permission was denied. 413: a limit is exceeded. 422: a validation
+            rule rejected a value. 503: the cluster is unavailable. Nothing was written, unless a 503
+            has no Retry-After, which means that the outcome is unknown.
+          headers:
+            Retry-After: {$ref: "#/components/headers/RetryAfter"}
+            Strata-Failed-Op: {$ref: "#/components/headers/FailedOp"}
+          content: {text/plain: {schema: {type: string}}}
   /v1/locks:
     get:
       summary: List locks with their holders and waiters
@@ -697,6 +790,9 @@ components:
         digits in double quotes, so it never equals a version number. Return it unchanged.
       schema: {type: string}
       example: '"z10000002a"'
+    FailedOp:
+      description: The index of the operation that has failed a transaction, starting at 0.
+      schema: {type: integer}
     RetryAfter:
       description: >-
         The seconds to wait before a retry, with status 429 or 503. It is omitted if a write may have
@@ -830,8 +926,61 @@ components:
           type: array
           description: One page of the sorted names of the children.
           items: {type: string}
-        child_count: {type: integer, description: The number of matching children on all pages.}
-        child_offset: {type: integer, description: The number of matching children before this page.}
+        child_count: {type: integer, description: "The number of matching children on all pages. With `values`, it ignores `prefix`."}
+        child_offset: {type: integer, description: "The number of matching children before this page. With `values`, it is omitted."}
+        znodes:
+          type: array
+          description: The readable children of the page, if `values` is true.
+          items: {$ref: "#/components/schemas/ZnodeState"}
+        hidden: {type: integer, description: The number of children that `znodes` omits because the caller may not read them.}
+        next: {type: string, description: The parameter `after` of the next page. The last page omits it.}
+    ZnodeState:
+      type: object
+      description: A large value has neither `value` nor `value_base64`. GET /v1/tree/value returns it.
+      properties:
+        path: {type: string}
+        value: {type: string, description: "The value, if it is valid UTF-8."}
+        value_base64: {type: string, format: byte, description: Any other value.}
+        version: {type: integer, format: int32}
+        size: {type: integer, description: The size of the value in bytes.}
+        created_zxid: {type: string, example: "0x1f"}
+        changed_zxid: {type: string, example: "0x1f"}
+        owner: {type: string, description: The session of an ephemeral znode.}
+    WatchRecord:
+      allOf:
+        - {$ref: "#/components/schemas/ZnodeState"}
+        - type: object
+          required: [event]
+          properties:
+            event: {type: string, enum: [present, deleted, complete, heartbeat, error]}
+            hidden: {type: integer, description: "In `complete`, the number of unreadable znodes, whose subtrees are skipped."}
+            last: {type: boolean, description: True for the last event of a group.}
+            zxid: {type: string, description: The zxid of the state at the end of a consistent group.}
+            staleness_ms:
+              type: integer
+              format: int64
+              description: >-
+                In `heartbeat`, the maximum age of the state that the events so far describe. It is
+                omitted until the server has confirmed the initial state with a quorum.
+            status: {type: integer, description: "In `error`, the HTTP status."}
+            error: {type: string, description: "In `error`, the reason."}
+    Operation:
+      type: object
+      description: A field that does not apply to the operation, a duplicate field and null get status 400.
+      required: [op, path]
+      additionalProperties: false
+      properties:
+        op: {type: string, enum: [put, create, delete, check, get]}
+        path: {type: string}
+        value: {type: string, description: For put and create. The default is an empty value.}
+        value_base64: {type: string, format: byte, description: Replaces `value` for binary data.}
+        if_version: {type: integer, format: int32, minimum: 0, description: "For put, delete and check."}
+        if_changed_zxid: {type: string, example: "0x1f", description: "For put, delete and check."}
+        if_created_zxid: {type: string, example: "0x1f", description: "For put, delete and check."}
+        if_missing: {type: boolean, description: For put and check. It excludes the other conditions.}
+        missing_ok: {type: boolean, description: For delete.}
+        ttl: {type: string, example: 30s, description: For put and create. An existing znode must already have a TTL.}
+        sequential: {type: boolean, description: For create. The result has the path with its number.}
     FoundZnode:
       type: object
       required: [path, changed, children, size, tier]

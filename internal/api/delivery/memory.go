@@ -24,8 +24,12 @@ func (m *Memory) Add(b []byte) {
 	}
 }
 
-// An Account is a ResponseWriter that charges its response to a memory budget; see [Admit].
-type Account interface{ Admit(Memory) bool }
+// An Account is a ResponseWriter that charges its response to a memory budget; see [Admit] and
+// [Hold].
+type Account interface {
+	Admit(Memory) bool
+	Hold(bytes int64) bool
+}
 
 // Admit declares the memory of a response above [SmallResponse] that is produced while it is sent.
 // Call it before the first write. A further call replaces the declaration. A handler that writes
@@ -37,4 +41,12 @@ type Account interface{ Admit(Memory) bool }
 func Admit(w http.ResponseWriter, m Memory) bool {
 	a := find[Account](w)
 	return a == nil || a.Admit(m)
+}
+
+// Hold declares the memory that a stream keeps between its writes. A further call replaces the
+// declaration, and may be concurrent with a write. If Hold returns false, the handler must end the
+// stream, but can still send the reason. Without an [Account], Hold returns true.
+func Hold(w http.ResponseWriter, bytes int64) bool {
+	a := find[Account](w)
+	return a == nil || a.Hold(bytes)
 }
