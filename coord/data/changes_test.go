@@ -166,6 +166,7 @@ func TestChangesContinuesThroughOutageAndWipedMember(t *testing.T) {
 			want = append(want, path+" none>v")
 		}
 		write()
+		x.want(t, promptly, nil, want...)
 		for i := range 3 {
 			c.Crash(i)
 		}

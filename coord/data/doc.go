@@ -8,7 +8,8 @@
 // The same operations are available as methods of nodes and agents. [Update] performs a
 // read-modify-write of one znode, a [Txn] reads and changes several znodes atomically, [GetSubtree]
 // reads a subtree at one revision, [List] iterates over a directory of any size, and [Create]
-// creates sequential and TTL znodes. [EscapeName] turns any key into the name of a znode.
+// creates sequential and TTL znodes. [Changes] yields every commit after a zxid. [EscapeName] turns
+// any key into the name of a znode.
 //
 // Consistency depends on the tier that the path is routed to. On a strong route, Get returns the
 // most recently written value. On readonly and eventual routes, it reads the local replica, which

@@ -131,6 +131,8 @@ func (h *handler) table() []section {
 				input{Single: "below like", Booleans: "values"}, "Searches for znodes by path."},
 			{watchPattern, readData, stream, limited, unaudited, c.Tree.ServeWatch,
 				input{Single: "path"}, "Streams the state and the changes of a subtree."},
+			{"GET /v1/tree/changes", readData, changesRequest, limited, unaudited, c.Tree.ServeChanges,
+				input{Single: "path after wait"}, "Returns the commits after a zxid from a route's change log."},
 			{"POST /v1/tree/txn", writeData, immediate, transaction, audited, c.Tree.ServeTxn,
 				input{Body: true}, "Applies a list of operations atomically."},
 			{"DELETE /v1/tree", writeData, immediate, limited, audited, c.Tree.ServeDelete,

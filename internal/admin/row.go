@@ -67,6 +67,7 @@ const (
 	longPoll
 	longPollOrStream
 	lockRequest
+	changesRequest
 )
 
 // of returns the kind of the request r, whose input may be invalid.
@@ -87,6 +88,11 @@ func (k kind) of(r *http.Request) kind {
 			return waiting
 		}
 		return late
+	case changesRequest:
+		if httpapi.WaitsForChanges(r) {
+			return waiting
+		}
+		return immediate
 	}
 	return k
 }

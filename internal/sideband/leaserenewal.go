@@ -12,7 +12,8 @@ import (
 type LeaseRenewal struct {
 	ID       tiers.SessionID
 	Password []byte
-	// Timeout is the length of the lease on which the client wants to rely.
+	// Timeout is the length of the lease on which the client wants to rely. If it is 0, the renewer
+	// only verifies the owner, and sends no heartbeat.
 	Timeout time.Duration
 	// Seen is the zxid of a linearizable read that has found the znode during the client's request.
 	Seen tiers.Zxid

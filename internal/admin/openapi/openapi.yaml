@@ -175,6 +175,44 @@ paths:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/WatchRecord"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/tree/changes:
+    get:
+      summary: Read the commits after a zxid from the change log of a route
+      description: >-
+        Pass the `after` of each response to the next request, at any server, to receive every
+        commit at or below the path once and in order. A response has about 1 MiB of commits at
+        most, and never splits one. The znode need not exist.
+      operationId: readChanges
+      parameters:
+        - {$ref: "#/components/parameters/path"}
+        - name: after
+          in: query
+          description: The cursor, a zxid such as 0x1f. Without it, the response has only the current cursor.
+          schema: {type: string}
+        - name: wait
+          in: query
+          description: How long to wait if there is no commit yet, such as 30s. The default is 0s, and the maximum is 10m.
+          schema: {type: string}
+      responses:
+        "200":
+          description: The next commits. The cursor can advance without any.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [commits, after]
+                properties:
+                  commits:
+                    type: array
+                    items: {$ref: "#/components/schemas/Commit"}
+                  after: {type: string, description: The cursor of the next request.}
+        "409":
+          description: The route keeps no change log, or the path contains another route.
+          content: {text/plain: {schema: {type: string}}}
+        "410":
+          description: The log lacks commits after the cursor. Read the current state, and continue from its zxid.
+          content: {text/plain: {schema: {type: string}}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/tree/txn:
     post:
       summary: Apply a list of operations atomically
@@ -946,6 +984,24 @@ components:
         created_zxid: {type: string, example: "0x1f"}
         changed_zxid: {type: string, example: "0x1f"}
         owner: {type: string, description: The session of an ephemeral znode.}
+    Commit:
+      type: object
+      required: [zxid, changes]
+      properties:
+        zxid: {type: string, example: "0x1f"}
+        changes:
+          type: array
+          description: Sorted by path. A commit above 16 MiB has sizes instead of values.
+          items: {$ref: "#/components/schemas/ZnodeChange"}
+        hidden: {type: integer, description: The number of further changes that the caller may not read.}
+    ZnodeChange:
+      type: object
+      description: "`old` is null for a creation, and `new` for a deletion. Neither repeats the path."
+      required: [path, old, new]
+      properties:
+        path: {type: string}
+        old: {type: object, nullable: true, allOf: [{$ref: "#/components/schemas/ZnodeState"}]}
+        new: {type: object, nullable: true, allOf: [{$ref: "#/components/schemas/ZnodeState"}]}
     WatchRecord:
       allOf:
         - {$ref: "#/components/schemas/ZnodeState"}

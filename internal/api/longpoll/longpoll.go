@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// defaultWait and maxWait are the default and maximum durations of a long poll.
+	// defaultWait and MaxWait are the default and maximum durations of a long poll.
 	defaultWait = 30 * time.Second
-	maxWait     = 10 * time.Minute
+	MaxWait     = 10 * time.Minute
 	// CatchUpTime is how long a long poll waits for this process to catch up if the client's index
 	// may come from a server that is ahead. It also limits the request rate of a client that
 	// alternates between servers with different views, for example during a partition.
@@ -68,7 +68,7 @@ func Parse(r *http.Request) (Options, error) {
 	if wait == "" {
 		return o, nil
 	}
-	if o.Wait, err = confparse.ParseDuration(wait); err != nil || o.Wait <= 0 || o.Wait > maxWait {
+	if o.Wait, err = confparse.ParseDuration(wait); err != nil || o.Wait <= 0 || o.Wait > MaxWait {
 		return Options{}, httpjson.BadRequest("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait)
 	}
 	return o, nil

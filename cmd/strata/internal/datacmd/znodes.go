@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -122,7 +123,8 @@ a TTL.`,
 
 func NewWatch() *cobra.Command {
 	c := &cli.ZnodeCommand{}
-	recursive := false
+	recursive, after := false, ""
+	var cursor tiers.Zxid
 	cmd := c.Register(&cobra.Command{
 		Use:        "watch PATH",
 		Short:      "Watch a znode and its children for changes",
@@ -143,11 +145,29 @@ within one strong or readonly route.
 
 If changes arrive faster than they are consumed, intermediate states are skipped, but the latest
 state is always delivered. The watch survives elections and fails over to another member. If members
-reject its credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
+reject its credentials, for example after a revocation, it warns on stderr and keeps retrying.
+
+With -r and --after, print every commit after that zxid from the route's change log instead, and
+skip none. Its changes are followed by the line "commit ZXID", from which a later command can
+continue. With -o json, each commit is one object with the old and new states. The first cursor is
+the "zxid" of a watch. The command fails if the log no longer has all commits after the cursor.`,
 		Example: `  strata watch /services/api
-  strata watch -r /config -o json | while read -r event; do ...; done`,
-		PreRun: func(cmd *cobra.Command, _ []string) { c.Cluster.Warnings = cmd.ErrOrStderr() },
-		Args:   cli.Args(1, 1),
+  strata watch -r /config -o json | while read -r event; do ...; done
+  strata watch -r /sched/jobs --after 0x1f`,
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			c.Cluster.Warnings = cmd.ErrOrStderr()
+			if !cmd.Flags().Changed("after") {
+				return nil
+			}
+			if !recursive {
+				return errors.New("--after requires -r, because it reports all descendants")
+			}
+			if cursor, err = api.ParseZxid(after); err != nil {
+				return fmt.Errorf("--after: %w", err)
+			}
+			return nil
+		},
+		Args: cli.Args(1, 1),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
@@ -158,6 +178,9 @@ reject its credentials, for example after a revocation, it warns on stderr and k
 			_, err := data.Stat(ctx, t, args[0])
 			if retry.Transient(err) {
 				cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("waiting for the cluster: %w", err))
+			}
+			if after != "" {
+				return printChanges(ctx, t, cmd, args[0], cursor, c.Output)
 			}
 			for event, err := range data.Watch(ctx, t, args[0], opts...) {
 				if err == nil {
@@ -172,6 +195,7 @@ reject its credentials, for example after a revocation, it warns on stderr and k
 		}),
 	})
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also watch all descendants of the znode")
+	cmd.Flags().StringVar(&after, "after", "", "print every commit after this `zxid`, from the route's change log")
 	return cmd
 }
 
