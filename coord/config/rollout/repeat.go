@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/internal/recipe/large"
+	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/internal/recipe/stage"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -91,8 +92,12 @@ func explainCompleted(ctx context.Context, t Tree, name string) error {
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(applied, func(r release.Record) bool { return r.Undid == name }); i >= 0 {
-		return rolledBackError("undone by release " + applied[i].Name)
+	var lineage revert.Lineage
+	for _, r := range slices.Backward(applied) {
+		lineage.Add(r.Name, r.Undid)
+	}
+	if rollback := lineage.UndoneBy(name); rollback != "" {
+		return rolledBackError("undone by release " + rollback)
 	}
 	return fmt.Errorf("its rollout has completed with other changes, or the values have changed since: %w", release.ErrNameTaken)
 }

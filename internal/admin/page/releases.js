@@ -132,7 +132,8 @@ const since = (s) =>
 const applied = (r) => [
   head(r, who(r.who)),
   r.undone && h("p", {}, "The release ", h("a", {href: link("release", r.undone)}, r.undone), " rolled it back."),
-  r.since.map((s) => h("p", {key: s.path, class: "problem"}, since(s))),
+  // The values of a rolled-back release are expected to differ.
+  !r.undone && r.since.map((s) => h("p", {key: s.path, class: "problem"}, since(s))),
   r.diffs.map((d, i) =>
     h(
       "div",

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/internal/api/httpinput"
+	"github.com/strata-coord/strata/internal/recipe/revert"
 	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -30,7 +31,8 @@ type Release struct {
 	Name    string `json:"name"`
 	Message string `json:"message,omitempty"`
 	Undid   string `json:"undid,omitempty"` // the release that this one rolled back
-	// Undone names the latest release that rolled this one back, if any.
+	// Undone names the rollback that last reverted this release. It is empty if there is none, or
+	// if a later rollback has restored the release's values.
 	Undone  string            `json:"undone,omitempty"`
 	Time    time.Time         `json:"time"`
 	Changes []release.Changed `json:"changes"`
@@ -41,14 +43,13 @@ func releaseOf(r *release.Record) Release {
 		Changes: append([]release.Changed{}, r.Changes...)}
 }
 
-// latestRollback returns the name of the first release in log that rolled back the named one, or "".
-func latestRollback(log []release.Record, name string) string {
-	for i := range log {
-		if log[i].Undid == name {
-			return log[i].Name
-		}
+// lineageOf returns the lineage of a result of [release.Log].
+func lineageOf(log []release.Record) *revert.Lineage {
+	lineage := new(revert.Lineage)
+	for _, r := range slices.Backward(log) {
+		lineage.Add(r.Name, r.Undid)
 	}
-	return ""
+	return lineage
 }
 
 // ServeReleases serves GET /v1/config/releases.
@@ -70,10 +71,11 @@ func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	}
 	visible := h.visibilityFor(r)
 	all = slices.DeleteFunc(all, func(x release.Record) bool { return visible.hidesRelease(ctx, &x) })
+	lineage := lineageOf(all)
 	list := []Release{}
 	for i := range min(limit, len(all)) {
 		x := releaseOf(&all[i])
-		x.Undone = latestRollback(all, x.Name)
+		x.Undone = lineage.UndoneBy(x.Name)
 		list = append(list, x)
 	}
 	staged, err := h.staged(ctx, visible)
@@ -118,7 +120,7 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.Undone = latestRollback(all, x.Name)
+	d.Undone = lineageOf(all).UndoneBy(x.Name)
 
 	changed, err := release.Compare(ctx, h.cfg.Node, &x)
 	if err != nil {
