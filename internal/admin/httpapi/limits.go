@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/text/confparse"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -24,8 +25,12 @@ import (
 )
 
 const (
-	// limitTimeout bounds the cluster write that sets or removes a rate limit.
-	limitTimeout = 15 * time.Second
+	// limitTimeout bounds the cluster write that sets or removes a rate limit. It is shorter than
+	// the console's timeout, so that the console receives the cause of a failure.
+	limitTimeout = 10 * time.Second
+	// limitOutageTimeout bounds that write if the node reports an outage. It is not refused outright,
+	// because an overloaded member that lags reports one too, but still forwards the write.
+	limitOutageTimeout = time.Second
 	// maxTrialDuration bounds how long a dry run of a rate limit observes requests.
 	maxTrialDuration = clusterquery.MaxObserve
 )
@@ -121,10 +126,16 @@ func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), limitTimeout)
 	defer cancel()
+	apply := limits.Set
 	if r.Method == http.MethodDelete {
-		return l, limits.Remove(ctx, *t, l)
+		apply = limits.Remove
 	}
-	return l, limits.Set(ctx, *t, l)
+	interrupted, err := steps.UntilOutage(ctx, *t, limitOutageTimeout,
+		func(ctx context.Context) error { return apply(ctx, *t, l) })
+	if interrupted {
+		err = fmt.Errorf("this server cannot reach a quorum: retry once a majority of the voters is reachable (%w)", err)
+	}
+	return l, err
 }
 
 // trialArgs describes a dry run of a rate limit.

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -34,10 +34,6 @@ const (
 
 var errNoQuorum = fmt.Errorf("%w: no quorum is reachable", tiers.ErrUnavailable)
 
-// inOutage reports whether node is known to reach no quorum. An election or a failover is not an
-// outage.
-func inOutage(node config.Node) bool { return tiers.Alone(node) || apptier.Disconnected(node) }
-
 // withQuorum calls read, which needs a quorum to read path, and returns its error. It returns
 // errNoQuorum instead if an outage prevents or interrupts the read. A read of a strong route is
 // left to wait, because a short partition must not make its result stale.
@@ -52,21 +48,8 @@ func withQuorum(
 		return errNoQuorum
 	}
 
-	var monitor sync.WaitGroup
-	defer monitor.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	monitor.Go(func() {
-		for retry.Sleep(ctx, outagePollInterval) == nil {
-			if inOutage(node) {
-				cancel(errNoQuorum)
-			}
-		}
-	})
-
-	err := read(ctx)
+	interrupted, err := steps.UntilOutage(ctx, node, outagePollInterval, read)
 	_, limited := errors.AsType[*tiers.LimitedError](err)
-	interrupted := err != nil && errors.Is(context.Cause(ctx), errNoQuorum)
 	// The read can detect the outage first, and a wrapper of the node may not report it at all.
 	unavailable := errors.Is(err, tiers.ErrUnavailable) && !limited && ctx.Err() == nil
 	if interrupted || unavailable {
