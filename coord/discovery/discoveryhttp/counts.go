@@ -27,6 +27,7 @@ type serviceCount struct {
 	Rule      string `json:"rule"`  // see servicejson.Service.Rule
 	Index     uint64 `json:"index"` // see servicejson.Service.Index
 	Error     string `json:"error,omitempty"`
+	Withheld  bool   `json:"withheld,omitempty"` // see servicejson.Withheld
 }
 
 // listServices serves GET /v1/services. below=PATH selects a subtree, like=TEXT filters the names by
@@ -94,6 +95,7 @@ func (h *Handler) count(ctx context.Context, names []string) []serviceCount {
 func (c *serviceCount) read(s *discovery.Set) {
 	c.Instances, c.Rule = s.Len(), servicejson.RuleNames[s.Rule()]
 	c.Index = servicejson.View{}.Index(s)
+	c.Withheld = servicejson.Withheld(s)
 	for i := range s.Ready() {
 		if i.State.TakesCalls() && servicejson.Callable(i) {
 			c.Ready++

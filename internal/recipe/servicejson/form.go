@@ -28,6 +28,8 @@ type Service struct {
 	Rule      string    `json:"rule"`
 	RuleSince time.Time `json:"rule_since,omitzero"`
 	RuleWhy   string    `json:"rule_why,omitempty"`
+	// Withheld distinguishes a service that fails closed from an empty one. See [Withheld].
+	Withheld bool `json:"withheld,omitempty"`
 
 	// Instances lists all instances, sorted by ID. It is nil in an incremental update, which sets
 	// Changed and Removed instead.
@@ -60,6 +62,10 @@ type Instance struct {
 // RuleNames has the values of Service.Rule.
 var RuleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.KeptLost: "kept-lost",
 	discovery.KeptCut: "kept-cut"}
+
+// Withheld reports whether s is empty because the service fails closed and its watcher may be
+// missing changes. Instances may then be registered, but callers get none.
+func Withheld(s *discovery.Set) bool { return s.FailClosed() && s.Rule() == discovery.KeptCut }
 
 // Snapshot returns the JSON form of the selected instances of s.
 func (v View) Snapshot(s *discovery.Set) *Service {
@@ -102,7 +108,8 @@ func (v View) Step(previous *discovery.Set, index uint64, c *discovery.Change) *
 		return v.Snapshot(c.Set)
 	}
 	t := v.header(c.Set)
-	if last := v.header(previous); last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) {
+	last := v.header(previous)
+	if last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) || last.Withheld != t.Withheld {
 		return v.Snapshot(c.Set)
 	}
 	selected := v.filter(previous, c)
@@ -117,7 +124,7 @@ func (v View) Step(previous *discovery.Set, index uint64, c *discovery.Change) *
 // header returns a Service with the fields that snapshots and updates have in common.
 func (v View) header(s *discovery.Set) *Service {
 	rule := v.rule(s)
-	t := &Service{Name: v.Service, Meta: v.Selection, Rule: RuleNames[rule]}
+	t := &Service{Name: v.Service, Meta: v.Selection, Rule: RuleNames[rule], Withheld: Withheld(s)}
 	if rule != discovery.Live {
 		t.RuleSince, t.RuleWhy = s.Since().UTC(), s.Err().Error()
 	}

@@ -52,6 +52,7 @@ paths:
                         instances: {type: integer}
                         ready: {type: integer, description: "The number of passing or warning instances. It excludes unreachable ones, even if callers use them as a last resort."}
                         rule: {type: string, description: See the rule property of the Service schema.}
+                        withheld: {type: boolean, description: "See the withheld property of the Service schema. If it is true, instances and ready are 0."}
                         index: {type: integer, format: int64, description: See the index property of the Service schema.}
                         error: {type: string, description: The error if the service could not be read.}
         "400": {$ref: "#/components/responses/Bad"}
@@ -402,6 +403,11 @@ components:
             these are the last known instances.
         rule_since: {type: string, format: date-time}
         rule_why: {type: string}
+        withheld:
+          type: boolean
+          description: >-
+            True if no instances are listed because the service's policy is fail-closed and the rule
+            is kept-cut. Instances may still be registered.
         instances:
           type: array
           description: All instances. Omitted in an incremental update, which uses changed and removed instead.

@@ -151,13 +151,19 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	}
 	_ = work.Wait()
 
-	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES", "READY"}}
+	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES", "READY", "NOTE"}}
+	var withheld []string
 	for n, name := range names {
 		if errors.Is(errs[n], tiers.ErrNoAuth) {
 			continue
 		}
-		row := []string{name, "?", "?"}
-		if s := sets[n]; s != nil {
+		row := []string{name, "?", "?", ""}
+		switch s := sets[n]; {
+		case s == nil:
+		case servicejson.Withheld(s):
+			row[2], row[3] = "0", withheldText
+			withheld = append(withheld, name)
+		default:
 			row[1], row[2] = fmt.Sprint(s.Len()), fmt.Sprint(countHealthy(s))
 		}
 		readable, rows = append(readable, name), append(rows, row)
@@ -168,8 +174,9 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	if c.output == "json" {
 		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
 			Services []string `json:"services"`
+			Withheld []string `json:"withheld,omitempty"` // see servicejson.Withheld
 			Hidden   int      `json:"hidden,omitempty"`
-		}{readable, hidden})
+		}{readable, withheld, hidden})
 	}
 	if len(names) == 0 {
 		cli.PrintError(cmd.ErrOrStderr(), errors.New("no services are registered: see \"strata services register --help\""))
@@ -202,7 +209,7 @@ func (c *servicesCommand) names(ctx context.Context, a discovery.Reader) ([]stri
 	defer w.Close()
 	var names []string
 	prefix := strings.TrimPrefix(root, servicesDir+"/")
-	if w.Set().Len() > 0 {
+	if s := w.Set(); s.Len() > 0 || servicejson.Withheld(s) {
 		names = append(names, prefix)
 	}
 	var stats tiers.Query
@@ -245,12 +252,12 @@ func (c *servicesCommand) show(
 	if c.watch {
 		return follow(ctx, out, w, name, c.output)
 	}
-	s := servicejson.View{Service: name}.Snapshot(w.Set())
+	set := w.Set()
+	s := servicejson.View{Service: name}.Snapshot(set)
 	switch {
-	case w.Set().FailClosed() && w.Set().Err() != nil:
+	case s.Withheld:
 		return fmt.Errorf("service %s fails closed, and its instances cannot be confirmed: %w",
-			name,
-			w.Set().Err())
+			name, set.Err())
 	case len(s.Instances) == 0:
 		return cli.Fail(cmd, cli.ExitNotFound, noInstancesError(cmd, name))
 	case c.output == "json":

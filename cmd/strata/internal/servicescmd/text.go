@@ -14,6 +14,9 @@ import (
 	"github.com/strata-coord/strata/internal/recipe/servicejson"
 )
 
+// withheldText describes a service for which [servicejson.Withheld] is true.
+const withheldText = "callers get no instances, because the service fails closed"
+
 // printInstances prints a service as a table.
 func printInstances(w io.Writer, s *servicejson.Service, now time.Time) error {
 	if text := ruleText(s); text != "" {
@@ -55,7 +58,11 @@ func ruleText(s *servicejson.Service) string {
 	if s.RuleWhy == "" {
 		return ""
 	}
-	return s.Rule + " " + cli.Quote(s.RuleWhy)
+	text := s.Rule + " " + cli.Quote(s.RuleWhy)
+	if s.Withheld {
+		text += "; " + withheldText
+	}
+	return text
 }
 
 // follow prints the instances of a service, and then each change, until ctx ends.
