@@ -8,6 +8,8 @@
  * @property {string} tier
  * @property {string} [max_staleness] A Go duration, such as "1m30s".
  * @property {boolean} [allow_locks]
+ * @property {number} [changes] The capacity of the route's change log in bytes, if it has one.
+ * @property {number} [changes_used] The bytes that the change log holds.
  */
 
 /**

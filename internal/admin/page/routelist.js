@@ -4,6 +4,7 @@ import {ask} from "./ask.js";
 import {judgeRoute} from "./availability.js";
 import {link, page, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
+import {bytes} from "./text.js";
 
 /** @import {Route, Status} from "./availability.js" */
 
@@ -45,6 +46,13 @@ const formatOptions = (route) =>
   (route.max_staleness ? ", max-staleness " + route.max_staleness : "") +
   (route.allow_locks ? ", allow-locks" : "");
 
+/** @param {Route} route */
+function renderChangeLog({prefix, changes, changes_used: used}) {
+  if (!changes) return null;
+  const size = used === undefined ? `up to ${bytes(changes)}` : `${bytes(used)} of ${bytes(changes)}`;
+  return nothing(`${prefix} change log: ${size}`);
+}
+
 /**
  * Groups the routes that behave alike, in the order of their tiers' descriptions.
  * @param {Route[]} routes
@@ -83,6 +91,7 @@ function renderGroup(status, group) {
         state(verdicts.reads.kind, "reads " + verdicts.reads.text),
         state(verdicts.writes.kind, "writes " + verdicts.writes.text),
       ),
+    group.map(renderChangeLog),
     nothing(descriptions.get(route.tier) || "A custom tier, whose availability is unknown."),
   );
 }
