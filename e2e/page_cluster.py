@@ -165,9 +165,12 @@ def overview_warns_only_about_problems():
             client.create(f"/services/{TAG}{i}/a", b'{"addr": "127.0.0.1:9", "state": "critical"}', makepath=True)
             for _ in range(2):
                 client.create(f"/locks/{EVIL}{i}/x__lock__", ephemeral=True, sequence=True, makepath=True)
-        # Advance the browser's clock, so that the waits are long.
-        page.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument",
-                                    {"source": "{const now = Date.now; Date.now = () => now() + 600000}"})
+        # Advance the server's clock as the page sees it, so that the waits are long.
+        page.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": """{
+            const get = Headers.prototype.get;
+            Headers.prototype.get = function (name) {
+                return name === "Date" ? new Date(Date.now() + 600000).toUTCString() : get.call(this, name);
+            }}"""})
         page.driver.get(f"http://{member.admin}/")
         for role in TOKENS:
             with signed_in(page, role):

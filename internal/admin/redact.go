@@ -18,6 +18,7 @@ func (s *Status) redact(now time.Time) {
 			"clients send writes that an eventual route does not support; "+needsOperator)
 	}
 	if len(s.FailingRegistrations) > 0 {
+		s.FailingRegistrationsHidden = len(s.FailingRegistrations)
 		summaries = append(summaries, "instances in the services setting are failing; "+needsOperator)
 	}
 	if len(summaries) > 0 {

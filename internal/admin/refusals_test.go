@@ -70,4 +70,7 @@ func TestFailingRegistrationIsEscapedAndShownOnlyToOperators(t *testing.T) {
 	if !slices.Equal(s.Warnings, want) || s.FailingRegistrations != nil {
 		t.Errorf("redacted status has %q and %v, want only %q", s.Warnings, s.FailingRegistrations, want)
 	}
+	if s.FailingRegistrationsHidden != 1 {
+		t.Errorf("FailingRegistrationsHidden = %d, want 1", s.FailingRegistrationsHidden)
+	}
 }

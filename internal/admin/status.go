@@ -156,6 +156,8 @@ type Status struct {
 	// FailingRegistrations lists the entries of this process's services setting that fail their
 	// health check or are not registered.
 	FailingRegistrations []FailingRegistration `json:"failing_registrations,omitempty"`
+	// FailingRegistrationsHidden is their number, for a caller that does not receive the list.
+	FailingRegistrationsHidden int `json:"failing_registrations_hidden,omitempty"`
 
 	UptimeMS int64 `json:"uptime_ms"`
 }

@@ -1,4 +1,5 @@
 // Requests to the member.
+import {adjustClock} from "./clock.js";
 
 export class Refusal extends Error {
   constructor(status, text) {
@@ -77,7 +78,9 @@ async function request(path, {bearer, ...options}, read) {
 
   // The path is relative to the handler, which an application may mount under a prefix.
   const url = new URL(".." + path, import.meta.url);
+  const sent = performance.now();
   const answer = await fetch(url, {redirect: "error", ...options, headers}).catch(lost);
+  adjustClock(answer, performance.now() - sent);
   if (answer.ok) return read(answer).catch(lost);
   if ([502, 504].includes(answer.status)) return lost(); // only a proxy sends these
   if (answer.status === 401) {

@@ -42,6 +42,8 @@ export async function load(place) {
   ]);
 }
 
+const scope = () => places().join(" or ") || "routes that keep version history";
+
 const search = typing(() => page.look());
 
 export function view(place) {
@@ -84,10 +86,14 @@ export function view(place) {
         isAgent() && nothing("An agent lists only /config. Open a member's console for all routes."),
         values?.whole &&
           !values.count &&
-          nothing(
-            wanted
-              ? "No values match the search."
-              : `No values under ${places().join(" or ") || "routes that keep version history"}.`,
+          nothing(`No values under ${scope()}${wanted && " match the search"}.`),
+        wanted &&
+          h(
+            "p",
+            {class: "soft"},
+            `The search covers the paths of the values under ${scope()}, and not their contents. For other paths, use `,
+            h("a", {href: link("znodes")}, "Znodes"),
+            ".",
           ),
       ),
       releases.list(),

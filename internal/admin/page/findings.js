@@ -7,7 +7,10 @@ import {h, more, nothing, panel, soft} from "./parts.js";
 import {age, count, number, span} from "./text.js";
 
 /** @import {Status} from "./availability.js" */
-/** @typedef {{service: string, instances: number, ready: number, rule: string}} ServiceCount */
+/**
+ * @typedef {{service: string, instances: number, ready: number, rule: string, withheld?: boolean}}
+ *   ServiceCount
+ */
 /** @typedef {{path: string, waiting_count: number, waiting: {since: string}[]}} Lock */
 /** @typedef {{path: string, shards: number, served: number, failed: number}} ShardHealth */
 
@@ -37,7 +40,10 @@ export function summarizeServices(services) {
   /** @param {ServiceCount} s */
   const isDown = (s) => s.instances > 0 && !s.ready;
   const retaining = services.filter((s) => !isDown(s) && s.rule === "kept-lost");
+  const withheld = services.filter((s) => s.withheld);
+  const cause = withheld.length === 1 ? "it fails closed" : "they fail closed";
   return [
+    ...summarize("bad", `no instances for callers, because ${cause}`, withheld),
     ...summarize("bad", "no ready instances", services.filter(isDown)),
     ...summarize("warn", "retained unreachable instances", retaining),
   ];

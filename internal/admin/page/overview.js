@@ -2,6 +2,7 @@
 import {ask, askUntilDenied} from "./ask.js";
 import {lacksQuorum, staleViewCause} from "./availability.js";
 import {Checks} from "./checks.js";
+import {renderHiddenEntries} from "./entries.js";
 import {describeOutage, renderLongWaits, summarizeServices, summarizeShards} from "./findings.js";
 import {isAgent, link, now, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
@@ -213,6 +214,7 @@ function cluster() {
     panel(
       "services",
       "Services",
+      renderHiddenEntries(),
       list.length
         ? h("ul", {class: "rows"}, list.slice(0, 8).map(services.row))
         : checks.hasFailed("services")

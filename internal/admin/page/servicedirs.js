@@ -5,6 +5,7 @@
  * @typedef {object} Count an entry of "counts" in /v1/services
  * @property {string} service
  * @property {number} instances
+ * @property {boolean} [withheld]
  * @property {string} [error]
  */
 
@@ -16,6 +17,6 @@
  */
 export function findDirectories({services, counts = []}) {
   const parents = new Set(services.map((name) => name.split("/").slice(0, -1).join("/")));
-  const empty = counts.filter((c) => !c.instances && !c.error).map((c) => c.service);
+  const empty = counts.filter((c) => !c.instances && !c.withheld && !c.error).map((c) => c.service);
   return new Set(empty.filter((name) => parents.has(name)));
 }

@@ -1,6 +1,7 @@
 // Services with the health of their instances.
 import {ask, isTransient, query, serviceAt} from "./ask.js";
 import {confirm} from "./dialog.js";
+import {describeEntries, failingEntries, renderHiddenEntries, renderReasons} from "./entries.js";
 import {filterInstances, renderAttributes} from "./instances.js";
 import {shorten} from "./longlist.js";
 import {link, mayChange, now, page, seldom, typing} from "./page.js";
@@ -51,7 +52,9 @@ export async function load(place = {rest: ""}) {
   if (service?.service !== name) among = "";
   readSettings(name);
   const known = answer.counts?.find((c) => c.service === name);
-  if (service?.service === name && known?.index === service.index) return; // nothing has changed
+  const isCurrent =
+    service?.service === name && known?.index === service.index && known.withheld === service.withheld;
+  if (isCurrent) return;
   const found = await ask(serviceAt(name)).catch((error) => {
     if (!isTransient(error)) service = undefined;
     throw error;
@@ -87,37 +90,70 @@ export const ruleTexts = {
   },
 };
 
-const health = (c) => (c.error || !c.ready ? "bad" : c.ready < c.instances ? "warn" : "good");
+const withheldText = "get no instances, because the service fails closed";
+
+const health = (c) =>
+  c.error || !c.ready ? "bad" : c.ready < c.instances || c.failing ? "warn" : "good";
 const rank = {bad: 0, warn: 1, good: 2};
 
-// counts are the services, those that are worst first.
-export const counts = () =>
-  (answer?.counts || [])
-    .filter((c) => !directories.has(c.service))
-    .toSorted((a, b) => rank[health(a)] - rank[health(b)] || a.service.localeCompare(b.service));
+const isDirectory = (name) => directories.has(name) && !failingEntries().has(name);
 
-export const row = (c) =>
-  h(
+// counts are the services, those that are worst first. A service that only a failing entry names
+// has no numbers.
+export function counts() {
+  if (!answer) return [];
+  const listed = (answer.counts || []).filter((c) => !isDirectory(c.service));
+  const all = new Map(listed.map((c) => [c.service, c]));
+  for (const [service, failing] of failingEntries())
+    if (service.toLowerCase().includes(searched.toLowerCase()))
+      all.set(service, {...all.get(service), service, failing});
+  return [...all.values()].sort(
+    (a, b) => rank[health(a)] - rank[health(b)] || a.service.localeCompare(b.service),
+  );
+}
+
+function describeInstances(c) {
+  if (c.error) return c.error;
+  if (c.directory) return "only nested services";
+  if (c.withheld) return "callers " + withheldText;
+  if (c.instances) return `${number(c.ready)} of ${number(c.instances)} instances ready`;
+  return c.instances === 0 && "no instances";
+}
+
+export function row(c) {
+  const hasPage = !c.service.startsWith("/"); // it is below /services
+  const facts = [
+    describeInstances(c),
+    c.rule === "kept-lost" && ruleTexts[c.rule].short,
+    c.failing && describeEntries(c.failing.length),
+  ];
+  return h(
     "li",
     {key: c.service},
     h(
-      "a",
+      hasPage ? "a" : "div",
       {
         class: "row",
-        href: link("services", c.service),
+        href: hasPage ? link("services", c.service) : undefined,
         "aria-current": c.service === now.place.rest ? "true" : undefined,
       },
       h("span", {class: c.directory ? "wide" : "wide state " + health(c)}, c.service),
-      soft(
-        c.error ||
-          (c.directory && "only nested services") ||
-          (c.instances
-            ? `${number(c.ready)} of ${number(c.instances)} instances ready`
-            : "no instances"),
-        c.rule === "kept-lost" && ", " + ruleTexts[c.rule].short,
-      ),
+      soft(facts.filter(Boolean).join(", ")),
     ),
+    c.failing && renderReasons(c.failing),
   );
+}
+
+// lastReadyWarning is for a dialog that takes an instance out of service. It uses the latest list,
+// because other instances can fail while the dialog is open.
+function lastReadyWarning(name, id) {
+  const ready = service?.service === name ? service.instances.filter((i) => i.ready) : [];
+  return (
+    ready.length === 1 &&
+    ready[0].id === id &&
+    h("p", {class: "caution"}, `This is the last ready instance of ${name}. Its callers will have none.`)
+  );
+}
 
 function drain(i, undo) {
   const name = service.service;
@@ -130,6 +166,7 @@ function drain(i, undo) {
       undo
         ? h("p", {}, `Callers of ${name} will use this instance again if it is registered and healthy.`)
         : [
+            lastReadyWarning(name, i.id),
             h(
               "p",
               {},
@@ -183,7 +220,10 @@ function removeInstance(i) {
     title: `Remove ${i.id}?`,
     word: "Remove",
     danger: true,
-    body: () => h("p", {}, `Callers of ${name} drop this instance until it registers again.`),
+    body: () => [
+      lastReadyWarning(name, i.id),
+      h("p", {}, `Callers of ${name} drop this instance until it registers again.`),
+    ],
     act: () => change(serviceAt(name, i.id), "DELETE").then(() => `${i.id} was removed`),
   });
 }
@@ -193,6 +233,8 @@ function removeInstance(i) {
 function isRemovable() {
   const {service: name, instances} = service;
   if (instances.length > 0) return instances.every((i) => i.retained);
+  // In these cases, an empty list does not show that the service is unused.
+  if (service.rule === "kept-cut" || failingEntries().has(name)) return false;
   if (answer.services.includes(name)) return true;
   return settings?.service === name && (settings.drains.length > 0 || settings.policy !== "fail-open");
 }
@@ -269,7 +311,10 @@ function instances() {
   const found = filterInstances(service.instances, among);
   const worst = found.toSorted((a, b) => a.ready - b.ready); // those of one kind stay sorted by id
   const shown = shorten("instances of " + service.service, worst, shownRows, "instance");
+  const failing = failingEntries().get(service.service);
   return [
+    service.withheld && h("p", {class: "problem"}, `Callers ${withheldText}. Instances may still be registered.`),
+    failing && h("div", {class: "problem"}, describeEntries(failing.length) + ":", renderReasons(failing)),
     service.rule !== "live" &&
       h("p", {class: "problem"}, ruleTexts[service.rule]?.long, " ", soft(service.rule_why)),
     service.instances.length > 0 &&
@@ -280,7 +325,7 @@ function instances() {
     among && nothing(`The search matches ${number(found.length)} of ${count(service.instances.length, "instance")}.`),
     h("ul", {id: "instances", class: "rows"}, shown.items.map(instance)),
     shown.button,
-    !worst.length && !among && nothing("No instances found."),
+    !worst.length && !among && !service.withheld && nothing("No instances found."),
     !mayChange() && nothing("To drain an instance or set the policy, sign in with the change role."),
   ];
 }
@@ -292,7 +337,9 @@ const directory = (name) => [
 ];
 
 export function view(place) {
-  const list = [...counts(), ...[...directories].map((service) => ({service, directory: true}))];
+  const parents = [...directories].filter(isDirectory);
+  const list = [...counts(), ...parents.map((service) => ({service, directory: true}))];
+  const total = new Set([...(answer?.services || []), ...list.map((c) => c.service)]).size;
   return h(
     "div",
     {class: "split"},
@@ -304,12 +351,13 @@ export function view(place) {
         search();
       }),
       list.some((c) => c.rule === "kept-cut") && nothing(ruleTexts["kept-cut"].long),
+      renderHiddenEntries(),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
-      answer && more(answer.services.length - Math.min(list.length, shownRows), "use the search box to find them"),
+      more(total - Math.min(list.length, shownRows), "use the search box to find them"),
       hidden(answer?.hidden, "service"),
       unasked(),
       answer &&
-        !answer.services.length &&
+        !total &&
         !answer.hidden &&
         nothing(wanted ? "No services match the search." : "No services are registered."),
     ),
@@ -318,9 +366,9 @@ export function view(place) {
       panel(
         "service",
         service.service,
-        directories.has(service.service)
+        isDirectory(service.service)
           ? [controls(), directory(service.service)]
-          : [h("p", {class: "soft"}, count(service.instances.length, "instance")), controls(), instances()],
+          : [!service.withheld && nothing(count(service.instances.length, "instance")), controls(), instances()],
         unlistedDrains(),
       ),
   );

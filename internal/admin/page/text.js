@@ -1,4 +1,5 @@
 // Numbers, sizes and times as people read them.
+import {serverNow} from "./clock.js";
 
 const whole = new Intl.NumberFormat("en");
 
@@ -25,7 +26,7 @@ export function span(seconds) {
   return Math.round(s / 86400) + " days";
 }
 
-export const age = (time) => (Date.now() - new Date(time)) / 1000;
+export const age = (time) => (serverNow() - new Date(time)) / 1000;
 
 // who is who made a version, without the schemes of the identities.
 export const who = (identities) =>
