@@ -1282,7 +1282,7 @@ components:
         name: {type: string}
         message: {type: string}
         undid: {type: string, description: The name of the release that this release rolled back.}
-        undone: {type: string, description: The name of the latest release that rolled this release back.}
+        undone: {type: string, description: The name of the rollback that last reverted this release. It is omitted if a later rollback has restored the release.}
         time: {type: string, format: date-time}
         changes:
           type: array
