@@ -80,7 +80,8 @@ def check_rendering(page):
 
 
 def routes_show_what_works_during_an_outage():
-    routes = "/=strong", "/locks=strong", "/configs=readonly", "/services=eventual", f"/{TAG}=readonly,max-staleness=3s"
+    routes = ("/=strong", "/locks=strong", "/configs=readonly,changes=2MiB", "/services=eventual",
+              f"/{TAG}=readonly,max-staleness=3s")
     cluster = three(*("--route=" + route for route in routes))
     member = cluster[0]
     agent = Agent([member]).start().ready()
@@ -94,7 +95,7 @@ def routes_show_what_works_during_an_outage():
     with Browser(1280, 1000) as page:
         page.driver.get(f"http://{member.admin}/")
         page.shows("routes", "strong\n/\n/locks" + healthy, "eventual\n/services" + healthy,
-                   f"readonly, max-staleness 3s\n/{TAG}{healthy}")
+                   f"readonly, max-staleness 3s\n/{TAG}{healthy}", "/configs change log: 0 B of 2")
         page.shows("services", "and 22 more")
 
         for other in cluster[1:]:

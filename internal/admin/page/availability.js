@@ -8,8 +8,13 @@
  * @property {string} tier
  * @property {string} [max_staleness] A Go duration, such as "1m30s".
  * @property {boolean} [allow_locks]
- * @property {number} [changes] The capacity of the route's change log in bytes, if it has one.
- * @property {number} [changes_used] The bytes that the change log holds.
+ */
+
+/**
+ * @typedef {object} ChangeLog
+ * @property {string} prefix
+ * @property {number} bytes
+ * @property {number} capacity
  */
 
 /**
@@ -27,6 +32,7 @@
  * @property {{state: string}} [checksum]
  * @property {{data_bytes: number, budget_bytes: number, exempt?: boolean}} [memory_budget]
  * @property {Route[]} routes
+ * @property {ChangeLog[]} [change_logs]
  */
 
 /**

@@ -6,7 +6,7 @@ import {link, page, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
 import {bytes} from "./text.js";
 
-/** @import {Route, Status} from "./availability.js" */
+/** @import {ChangeLog, Route, Status} from "./availability.js" */
 
 const descriptions = new Map([
   ["strong", "For locks. Reads are never stale. All requests need a quorum."],
@@ -16,12 +16,14 @@ const descriptions = new Map([
 
 /** @type {Route[]} The routes that an instance without a vote has last fetched from a voter. */
 let instanceRoutes = [];
+/** @type {ChangeLog[]} The change logs of those routes. */
+let instanceLogs = [];
 /** Whether a member that is not ready serves its eventual routes anyway. */
 let servesDiscovery = false;
 
 const loadInstanceRoutes = seldom(15000, async () => {
   try {
-    instanceRoutes = (await ask("/v1/routes")).routes;
+    ({routes: instanceRoutes, change_logs: instanceLogs = []} = await ask("/v1/routes"));
     page.draw();
   } catch {
     // Keep the known routes. The list already shows that no voter is reachable.
@@ -46,11 +48,13 @@ const formatOptions = (route) =>
   (route.max_staleness ? ", max-staleness " + route.max_staleness : "") +
   (route.allow_locks ? ", allow-locks" : "");
 
-/** @param {Route} route */
-function renderChangeLog({prefix, changes, changes_used: used}) {
-  if (!changes) return null;
-  const size = used === undefined ? `up to ${bytes(changes)}` : `${bytes(used)} of ${bytes(changes)}`;
-  return nothing(`${prefix} change log: ${size}`);
+/**
+ * @param {Status} status
+ * @param {Route} route
+ */
+function renderChangeLog(status, {prefix}) {
+  const log = (status.instance ? instanceLogs : status.change_logs)?.find((l) => l.prefix === prefix);
+  return log ? nothing(`${prefix} change log: ${bytes(log.bytes)} of ${bytes(log.capacity)}`) : null;
 }
 
 /**
@@ -91,7 +95,7 @@ function renderGroup(status, group) {
         state(verdicts.reads.kind, "reads " + verdicts.reads.text),
         state(verdicts.writes.kind, "writes " + verdicts.writes.text),
       ),
-    group.map(renderChangeLog),
+    group.map((member) => renderChangeLog(status, member)),
     nothing(descriptions.get(route.tier) || "A custom tier, whose availability is unknown."),
   );
 }
