@@ -57,8 +57,15 @@ func TestRollingUpgradeFromPreviousReleaseAtEachLevel(t *testing.T) {
 			}
 		}
 
+		const enableLog = "routes set /logged=strong,changes=1MiB --dry-run"
+		c.target = c.members[0]
+		if c.try(enableLog).err == nil {
+			t.Errorf("strata %s has succeeded at feature level %d", enableLog, level)
+		}
+
 		const when = "after strata upgrade"
 		level = c.raiseToNewestLevel()
+		check(t, c.try(enableLog).err)
 		c.writeThrough(when, 0, level)
 		c.checkData(when, level)
 		c.checkHTTPLocks(when, c.members)

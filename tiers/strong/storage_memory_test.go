@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/store/tree"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -189,6 +190,33 @@ func TestVersionHistoryDoesNotFillMemoryBudget(t *testing.T) {
 		if tier.tree.Stats().Versions == 0 {
 			t.Error("no versions are retained")
 		}
+	})
+}
+
+func TestLeaderFitsChangeLogsToEighthOfMemoryBudget(t *testing.T) {
+	runWithSimDisks(t, 1, derivedLimits(equalLimits), func(t *testing.T, c *faultCluster) {
+		m := c.members[0]
+		m.awaitCap(t)
+		tier := m.currentTier()
+		rule := ChangeLogRule{Prefix: "/", Size: 1 << 30}
+		checkCapacity := func(when string) {
+			t.Helper()
+			if logs := tier.ChangeLogs(); len(logs) != 1 || logs[0].Capacity != testCap/changeLogShare {
+				t.Errorf("change logs %s = %+v, want the capacity %d", when, logs, testCap/changeLogShare)
+			}
+		}
+		if err := errors.Join(tier.RaiseLevel(NewestLevel), tier.SetSettings([]byte("x"), nil, rule)); err != nil {
+			t.Fatal(err)
+		}
+		checkCapacity("of a new route")
+
+		// A leader with more memory has committed this.
+		err := tier.commit(&tree.Entry{ChangeLogs: &tree.ChangeLogConfig{Room: rule.Size, Rules: []ChangeLogRule{rule}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Second)
+		checkCapacity("after the budget has shrunk")
 	})
 }
 

@@ -3,6 +3,7 @@ package protocol
 import (
 	"encoding/hex"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -93,6 +94,25 @@ func TestPagesSurviveTransmission(t *testing.T) {
 	}}} {
 		if got := transmit(t, &Response{View: tiers.View{Page: page}}).View.Page; !reflect.DeepEqual(got, page) {
 			t.Errorf("decoded page = %+v, want %+v", got, page)
+		}
+	}
+}
+
+// The shortest commits and changes must not exceed the decoder's limit on expansion.
+func TestLogPagesSurviveTransmission(t *testing.T) {
+	const many = 200_000
+	state := tiers.LoggedState{Exists: true, Data: []byte("a"), Stat: goldenStat}
+	shortest := tiers.LoggedChange{Path: "/a", Old: tiers.LoggedState{Exists: true}}
+	for name, page := range map[string]*tiers.LogPage{
+		"empty": {},
+		"all fields": {After: 9, Commits: []tiers.LoggedCommit{{Zxid: 8, Hidden: 2, Changes: []tiers.LoggedChange{
+			{Path: "/a", New: state}, {Path: "/b", Old: state, New: tiers.LoggedState{Exists: true, Data: []byte{}}},
+		}}}},
+		"hidden commits": {Commits: slices.Repeat([]tiers.LoggedCommit{{Zxid: 1, Hidden: 1}}, many)},
+		"one commit":     {Commits: []tiers.LoggedCommit{{Changes: slices.Repeat([]tiers.LoggedChange{shortest}, many)}}},
+	} {
+		if got := transmit(t, &Response{View: tiers.View{Changes: page}}).View; !reflect.DeepEqual(got, tiers.View{Changes: page}) {
+			t.Errorf("%s: the decoded page differs", name)
 		}
 	}
 }
