@@ -12,4 +12,7 @@ func (bugInjector) keepEphemerals() bool         { return false }
 func (bugInjector) dropSessionEvents() bool      { return false }
 func (bugInjector) dropRestoreEvents() bool      { return false }
 func (bugInjector) leakIntoSnapshots() bool      { return false }
+func (bugInjector) skipSessionChanges() bool     { return false }
+func (bugInjector) keepPathFloors() bool         { return false }
+func (bugInjector) infect(*Tree)                 {}
 func (bugInjector) corruptRestore(_, _ *content) {}

@@ -172,10 +172,18 @@ func (s *changeLogs) hash(h uint64) uint64 {
 
 // logChanges appends the commit in progress, whose zxid is z, to the logs of its znodes.
 func (t *Tree) logChanges(z tiers.Zxid) {
+	if t.changes.bugs.skipSessionChanges() && len(t.changes.callbacks.ended) > 0 {
+		return
+	}
+	hub := t.hub
+	if t.changes.bugs.keepPathFloors() {
+		hub = watch.New()
+	}
+
 	var buf [4]loggedChange
 	for _, l := range t.logs.all {
 		if net := t.changes.netChanges(buf[:0], l, z); len(net) > 0 {
-			l.add(net, &t.acls, t.hub)
+			l.add(net, &t.acls, hub)
 		}
 	}
 }

@@ -118,6 +118,7 @@ func newContent() content {
 func New() *Tree {
 	t := &Tree{hub: watch.New(), content: newContent()}
 	t.changes.content = &t.content
+	t.changes.bugs.infect(t)
 	t.writes.outcomes.whole = true
 	anyone := tiers.Identity{Scheme: "world", ID: "anyone"}
 	readOnly := []tiers.ACL{{Perms: tiers.PermRead, Who: anyone}}
