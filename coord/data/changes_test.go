@@ -30,6 +30,7 @@ type logCluster struct {
 func onLogCluster(t *testing.T, size int64, f func(t *testing.T, c *logCluster)) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 365 * 24 * time.Hour) // fake time starts in 2000, before zxids follow the clock
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1), coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.InitialRoutes = []coord.Route{
 				{Prefix: "/sched", Tier: coord.TierStrong, Changes: size},
@@ -276,6 +277,24 @@ func TestRestoreInvalidatesCursorsAndBackupOmitsChanges(t *testing.T) {
 		}
 		mustPut(t, c.agent, "/sched/a", []byte("1"))
 		consume(t, c.agent, "/sched", s.Zxid).want(t, promptly, nil, "/sched/a >1")
+	})
+}
+
+func TestCursorOfEarlierClusterIsRefused(t *testing.T) {
+	onLogCluster(t, 1<<20, func(t *testing.T, c *logCluster) {
+		cursor := c.cursor("/sched/old")
+		for i := range 3 {
+			c.Crash(i)
+			c.Wipe(i)
+		}
+		for i := range 3 {
+			c.Restart(i)
+		}
+		n := c.Node(c.Leader())
+		for range 10 { // more commits than the earlier cluster had
+			mustPut(t, n, "/sched/new", nil)
+		}
+		consume(t, n, "/sched", cursor).want(t, promptly, strata.ErrCompacted)
 	})
 }
 

@@ -86,9 +86,12 @@ type changeLogs struct {
 }
 
 // SetChangeLogs replaces the configuration of the change logs. A log continues if its route and the
-// routes below it are unchanged. Starting any other log takes a commit, so that its floor exceeds
-// every earlier cursor. SetChangeLogs does nothing below feature level 9.
-func (t *Tree) SetChangeLogs(config *ChangeLogConfig) {
+// routes below it are unchanged. SetChangeLogs does nothing below feature level 9.
+//
+// Starting any other log takes a commit, so that its floor exceeds every earlier cursor. The zxid of
+// that commit is also above first, a result of FirstZxidAt. A cluster that replaces this one would
+// otherwise count from 0 again, and eventually accept this one's cursors.
+func (t *Tree) SetChangeLogs(config *ChangeLogConfig, first tiers.Zxid) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.level < Level9 {
@@ -96,7 +99,8 @@ func (t *Tree) SetChangeLogs(config *ChangeLogConfig) {
 	}
 
 	previous, starts := t.logs.all, false
-	t.logs = newChangeLogs(config, t.zxid+1)
+	floor := max(t.zxid, min(first, maxZxid)) + 1
+	t.logs = newChangeLogs(config, floor)
 	for i, l := range t.logs.all {
 		j := slices.IndexFunc(previous, func(old *changeLog) bool {
 			return old.Prefix == l.Prefix && slices.Equal(old.Nested, l.Nested)
@@ -112,7 +116,7 @@ func (t *Tree) SetChangeLogs(config *ChangeLogConfig) {
 	}
 
 	if starts {
-		t.commit(t.zxid+1, Origin{}, nil)
+		t.commit(floor, Origin{}, nil)
 	}
 }
 

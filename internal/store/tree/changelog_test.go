@@ -31,7 +31,7 @@ func newLogDriver(t *testing.T, size int64) *driver {
 	d := newDriver(t)
 	d.Raise(Level9)
 	d.must(0, createWithPath("/a", 0))
-	d.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/a", Size: size}))
+	d.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/a", Size: size}), 0)
 	return d
 }
 
@@ -111,7 +111,7 @@ func TestChangeLogHasDifferenceOfEachCommitOnAllReplicas(t *testing.T) {
 		replicas := []*Tree{New(), New()}
 		for _, tr := range replicas {
 			tr.Raise(Level9)
-			tr.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/", Size: 4 << 10, Nested: []string{"/b"}}))
+			tr.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/", Size: 4 << 10, Nested: []string{"/b"}}), 0)
 		}
 		tr := replicas[0]
 		log := tr.logs.all[0]
@@ -330,11 +330,11 @@ func TestChangeLogRestartsWhenZnodesCanChangeWithoutCommit(t *testing.T) {
 		"recovery":           func(t *testing.T, d *driver) { reseed(t, d.Reseed) },
 		"discarded log tail": func(t *testing.T, d *driver) { reseed(t, d.Discard().Reseed) },
 		"nested route": func(_ *testing.T, d *driver) {
-			d.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/a", Size: rule.Size, Nested: []string{"/a/n"}}))
+			d.SetChangeLogs(logsOf(ChangeLogRule{Prefix: "/a", Size: rule.Size, Nested: []string{"/a/n"}}), 0)
 		},
 		"disabled and enabled": func(_ *testing.T, d *driver) {
-			d.SetChangeLogs(logsOf())
-			d.SetChangeLogs(logsOf(rule))
+			d.SetChangeLogs(logsOf(), 0)
+			d.SetChangeLogs(logsOf(rule), 0)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -364,12 +364,12 @@ func TestResizedChangeLogsContinueAndShareTheirRoom(t *testing.T) {
 	last, footprint := d.Zxid(), d.Footprint()
 
 	config := logsOf(ChangeLogRule{Prefix: "/a", Size: 3 << 20})
-	d.SetChangeLogs(config)
+	d.SetChangeLogs(config, 0)
 	if commits := mustReadLog(t, d.Tree, "/a", first); len(commits) != 10 || d.Zxid() != last {
 		t.Errorf("a larger log has %d commits at zxid %v, want 10 at %v", len(commits), d.Zxid(), last)
 	}
 
-	d.SetChangeLogs(&ChangeLogConfig{Room: 8000, Rules: append(config.Rules, ChangeLogRule{Prefix: "/b", Size: 1 << 20})})
+	d.SetChangeLogs(&ChangeLogConfig{Room: 8000, Rules: append(config.Rules, ChangeLogRule{Prefix: "/b", Size: 1 << 20})}, 0)
 	stats := d.ChangeLogs()
 	if stats[0].Capacity != 6000 || stats[1].Capacity != 2000 || stats[0].Bytes > 6000 {
 		t.Errorf("ChangeLogs() = %+v, want them within 6000 and 2000 bytes", stats)
@@ -386,13 +386,13 @@ func TestChangeLogRefusesWhatItDoesNotCover(t *testing.T) {
 	config := logsOf(ChangeLogRule{Prefix: "/", Size: 1 << 20, Nested: []string{"/a/n"}})
 	d.Raise(Level8)
 	before := snapshotOf(t, d.Tree)
-	d.SetChangeLogs(config)
+	d.SetChangeLogs(config, 0)
 	if !bytes.Equal(snapshotOf(t, d.Tree), before) {
 		t.Error("SetChangeLogs changed the snapshot below level 9")
 	}
 
 	d.Raise(Level9)
-	d.SetChangeLogs(config)
+	d.SetChangeLogs(config, 0)
 	for path, want := range map[string]error{
 		"/a": tiers.ErrContract, "/a/n/x": tiers.ErrNoChangeLog, "/zookeeper/quota": tiers.ErrNoChangeLog,
 		"a": tiers.ErrBadArguments, "/a/other": nil,

@@ -43,7 +43,7 @@ type Entry struct {
 	ReapAsOf tiers.Zxid
 	Rewind   int64 // sets the tree's time back to this value; see Tree.Rewind
 	Graft    *Graft
-	// FirstZxid is the zxid after which a new cluster starts. It takes effect only with Key.
+	// FirstZxid is the zxid after which a new cluster starts with Key, or a new log with ChangeLogs.
 	FirstZxid tiers.Zxid
 	Terminate tiers.SessionID // a session that an administrator ends; see Tree.Terminate
 	// ChangeLogs replaces the configuration of the change logs; see Tree.SetChangeLogs.
