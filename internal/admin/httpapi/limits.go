@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -132,7 +133,10 @@ func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	}
 	interrupted, err := steps.UntilOutage(ctx, *t, limitOutageTimeout,
 		func(ctx context.Context) error { return apply(ctx, *t, l) })
-	if interrupted {
+	if unknown, sent := errors.AsType[*tiers.UnknownOutcomeError](err); interrupted && sent {
+		err = &tiers.UnknownOutcomeError{Write: unknown.Write, Cause: errors.New(
+			`this server cannot reach a quorum, but the change may take effect when that returns: then check "strata limit list"`)}
+	} else if interrupted {
 		err = fmt.Errorf("this server cannot reach a quorum: retry once a majority of the voters is reachable (%w)", err)
 	}
 	return l, err
