@@ -74,6 +74,7 @@ nav:
       - docs/agents.md
   - Guides:
       - docs/data.md
+      - docs/http.md
       - docs/locks.md
       - docs/sharding.md
       - docs/discovery.md

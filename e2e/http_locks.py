@@ -24,7 +24,7 @@ import harness
 from harness import Agent, Process, certificates, free_ports, scratch, three, until
 
 EXAMPLES = pathlib.Path(harness.HERE).parent / "examples" / "httplock"
-MANUAL = pathlib.Path(harness.HERE).parent / "docs" / "locks.md"
+MANUAL = pathlib.Path(harness.HERE).parent / "docs" / "http.md"
 BASH = ["bash", str(EXAMPLES / "with-lock.sh")]
 PYTHON = [harness.PYTHON, str(EXAMPLES / "with_lock.py")]
 TOKENS = {"write": "w" * 32, "app": "a" * 32, "change": "c" * 32}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: with-lock.sh 'http://localhost:8080/v1/locks/holder?path=/locks/job' COMMAND...
-# Runs COMMAND while it holds a lock; see docs/locks.md. It needs Linux, curl and jq.
+# Runs COMMAND while it holds a lock; see docs/http.md. It needs Linux, curl and jq.
 # shellcheck disable=SC2329 # a trap calls release
 url=$1 job=
 shift

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Usage: with_lock.py 'http://localhost:8080/v1/locks/holder?path=/locks/job' COMMAND...
 
-Runs COMMAND while it holds a lock; see docs/locks.md. It needs Unix and Python 3.15.
+Runs COMMAND while it holds a lock; see docs/http.md. It needs Unix and Python 3.15.
 """
 import json
 import multiprocessing

@@ -1,5 +1,5 @@
 // Package index keeps a subtree in memory, like an etcd client that lists a prefix and then watches
-// it. docs/etcd-consul.md shows this code.
+// it. See docs/data.md.
 //
 //	go test ./examples/index
 package index

@@ -1,5 +1,5 @@
 // Package ownport runs a member on the port of a service's own HTTP server, by implementing
-// coord.Config.Network. docs/etcd-consul.md shows this code.
+// coord.Config.Network. See docs/etcd-consul.md.
 //
 //	go test -tags integration ./examples/ownport
 package ownport

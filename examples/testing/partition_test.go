@@ -27,7 +27,7 @@ func TestPartitionedHolderStopsFirst(t *testing.T) {
 	})
 }
 
-// docs/testing.md shows how this test starts its relay.
+// See docs/testing.md.
 func TestRelayServesAgentWithoutAccessToMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1, coordtest.Seed(1))
