@@ -29,8 +29,9 @@ type logCluster struct {
 
 func onLogCluster(t *testing.T, size int64, f func(t *testing.T, c *logCluster)) {
 	t.Parallel()
-	faketime.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 365 * 24 * time.Hour) // fake time starts in 2000, before zxids follow the clock
+	const untilToday = 27 * 365 * 24 * time.Hour // fake time starts in 2000, before zxids follow the clock
+	faketime.TestWithin(t, untilToday+faketime.DefaultLimit, func(t *testing.T) {
+		time.Sleep(untilToday)
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1), coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.InitialRoutes = []coord.Route{
 				{Prefix: "/sched", Tier: coord.TierStrong, Changes: size},
