@@ -135,6 +135,29 @@ func goFeatures(ctx context.Context, client *clientv3.Client, closeMember func()
 			return values, err
 		},
 		Watch: watch, Bind: watch,
+		Cursor: func(path string) (int64, error) {
+			r, err := client.Get(ctx, path)
+			if err != nil {
+				return 0, err
+			}
+			return r.Header.Revision, nil
+		},
+		Changes: func(ctx context.Context, path string, after int64, report func(old, value string) error) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			for r := range client.Watch(ctx, path+"/", clientv3.WithPrefix(), clientv3.WithPrevKV(),
+				clientv3.WithRev(after+1)) {
+				if err := r.Err(); err != nil {
+					return err
+				}
+				for _, e := range r.Events {
+					if err := report(string(e.PrevKv.GetValue()), string(e.Kv.Value)); err != nil {
+						return err
+					}
+				}
+			}
+			return fmt.Errorf("the watch of %s has ended", path)
+		},
 		Increment: func(path string) (int64, error) {
 			return feature.Increment(ctx, func() (string, int64, error) { return getOne(path) },
 				func(value string, revision int64) (bool, error) { return swap(path, value, revision) })

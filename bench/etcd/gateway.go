@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -23,7 +24,7 @@ func (g gateway) features() *feature.Client {
 	sharedLease := sync.OnceValues(g.grant)
 	return &feature.Client{
 		Put: func(path, value string) error { return g.put(path, value, noLease) },
-		Get: g.get, List: g.list, NewLock: g.newLock,
+		Get: g.get, List: g.list, NewLock: g.newLock, Swap: g.swap, WatchTree: g.watch,
 		Expire: func(path, value string) (func() error, error) {
 			lease, err := g.grant()
 			if err != nil {
@@ -76,6 +77,56 @@ func (g gateway) get(path string) (string, error) {
 
 func (g gateway) list(dir string) ([]string, error) {
 	return g.read(dir+"/", clientv3.GetPrefixRangeEnd(dir+"/"))
+}
+
+func (g gateway) swap(paths []string, value string, revision int64) (int64, error) {
+	var puts []object
+	for _, path := range paths {
+		puts = append(puts, object{"request_put": object{"key": []byte(path), "value": []byte(value)}})
+	}
+	var r struct {
+		Succeeded bool
+		Header    struct {
+			Revision int64 `json:",string"`
+		}
+	}
+	err := g.post("kv/txn", object{
+		"compare": []object{{"key": []byte(paths[0]), "target": "MOD", "mod_revision": revision}},
+		"success": puts,
+	}, &r)
+	if err == nil && !r.Succeeded {
+		err = fmt.Errorf("swap %s: it has changed since revision %d", paths[0], revision)
+	}
+	return r.Header.Revision, err
+}
+
+func (g gateway) watch(dir string, report func(string)) error {
+	body, err := g.Open(http.MethodPost, "/v3/watch", object{"create_request": object{
+		"key": []byte(dir + "/"), "range_end": []byte(clientv3.GetPrefixRangeEnd(dir + "/")),
+	}})
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	for lines := json.NewDecoder(body); ; {
+		var line struct {
+			Result struct {
+				Created, Canceled bool
+				Events            []struct{ Kv struct{ Value []byte } }
+			}
+		}
+		switch err := lines.Decode(&line); {
+		case err != nil:
+			return err
+		case line.Result.Canceled:
+			return fmt.Errorf("the watch of %s was canceled", dir)
+		case line.Result.Created:
+			report("started")
+		}
+		for _, e := range line.Result.Events {
+			report(string(e.Kv.Value))
+		}
+	}
 }
 
 func (g gateway) grant() (string, error) {

@@ -16,6 +16,8 @@ const (
 	pageName = "INTERFACES.md"
 	// goal is the highest ratio of CPU time at which Strata meets its goal.
 	goal = 0.5
+	// overheadGoal is the highest ratio of Strata's CPU time to its own baseline that meets its goal.
+	overheadGoal = 1.1
 	// absent stands for a result that was not measured.
 	absent = "–"
 )
@@ -106,6 +108,21 @@ func (l line) formatRatio(cost func(feature.Result) float64) string {
 	default:
 		return fmt.Sprintf("%.2f×", ratio)
 	}
+}
+
+// formatCPURatio compares Strata with its own baseline if the row has one, and otherwise with the
+// best peer.
+func (l line) formatCPURatio() string {
+	c := l.cells[feature.Strata]
+	if c.err != nil || c.Baseline == 0 {
+		return l.formatRatio(feature.Result.CPU)
+	}
+	ratio := c.CPU() / c.Baseline
+	text := fmt.Sprintf("%.2f× of %s", ratio, formatSeconds(c.Baseline))
+	if ratio > overheadGoal {
+		return "**" + text + "**"
+	}
+	return text
 }
 
 // formatGrowth compares Strata's CPU time with that in the line of the small size.
@@ -211,7 +228,7 @@ func formatTables(lines []line, notes map[string]string) string {
 			latencyRatio = l.formatRatio(latency)
 		}
 		columns := slices.Concat([]string{title, l.formatSize()}, l.formatEach(formatCPU), []string{
-			l.formatRatio(feature.Result.CPU), growth, latencies, latencyRatio,
+			l.formatCPURatio(), growth, latencies, latencyRatio,
 			l.formatColumn(formatTrips), l.formatColumn(formatBytes),
 		})
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(columns, " | "))
@@ -292,7 +309,7 @@ func formatPage(origin string, lines []line) string {
 
 The columns Strata, etcd and Consul show the CPU time of one operation, the spread of its samples, and the client's share in
 parentheses. Columns with three values have the same order. A ratio divides Strata's result by the best peer's, so
-**a ratio above 1 is a loss**.
+**a ratio above 1 is a loss**. A ratio such as "1.05× of 1 ms" divides by Strata's own baseline instead, and is bold above 1.10.
 Growth divides Strata's CPU time at the large size by that at the small size. See the [method](#method).
 
 %s

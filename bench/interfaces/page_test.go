@@ -38,6 +38,16 @@ func TestRatioComparesWithBestPeerAndMarksLosses(t *testing.T) {
 	}
 }
 
+func TestOverheadComparesWithBaselineAndMarksMisses(t *testing.T) {
+	for servers, want := range map[float64]string{3.2: "1.05× of 4 ms", 4: "**1.25× of 4 ms**"} {
+		c := costs(servers, 1, 1)
+		c.Baseline = 4e-3
+		if got := (line{cells: map[string]cell{"strata": c}}).formatCPURatio(); got != want {
+			t.Errorf("ratio = %q, want %q", got, want)
+		}
+	}
+}
+
 func TestResultsShowCostsGrowthLossesAndFailures(t *testing.T) {
 	counted := costs(3, 1, 8)
 	counted.Counted, counted.Trips, counted.Bytes = true, 2, 2048

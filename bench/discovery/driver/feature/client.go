@@ -62,6 +62,20 @@ type Client struct {
 	Watch, Bind func(path string, report func(value string)) error
 	// WatchList is like Watch, but reports the number of values in a directory.
 	WatchList func(dir string, report func(values int)) error
+	// WatchTree reports any value once the watch of a directory has started, and then each new value.
+	WatchTree func(dir string, report func(value string)) error
+	// Swap writes a value to all paths in one transaction, if the first was last written at the given
+	// revision, or is missing and the revision is 0. It returns the new revision.
+	Swap func(paths []string, value string, revision int64) (int64, error)
+
+	// KeepLog sets the size of the change log of Logged. It is nil if the system needs no setting.
+	KeepLog func(size string) error
+	// Cursor returns the current revision, from a read of an existing key.
+	Cursor func(path string) (int64, error)
+	// Changes reports each change below path after a cursor, until ctx is canceled or report
+	// fails. It always returns an error.
+	Changes func(ctx context.Context, path string, after int64, report func(old, value string) error) error
+
 	// Increment adds 1 to a counter, and returns the sum.
 	Increment func(path string) (int64, error)
 	// NewLock prepares one contender. Its function waits for the lock.

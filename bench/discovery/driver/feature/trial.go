@@ -34,6 +34,7 @@ const (
 // Result has the costs of one operation. Times are in seconds.
 type Result struct {
 	Servers, Client float64 // CPU time
+	Baseline        float64 // the total CPU time without the operation's burden, if it has one
 	Latency         float64
 	Samples         int
 	Spread          float64 // half the range of the samples' CPU times, as a fraction of their median
@@ -56,6 +57,8 @@ type operation struct {
 	before func() error
 	// check confirms the effects of do after each sample, and is not measured.
 	check func() error
+	// burden adds something whose overhead the row measures, and is not measured itself.
+	burden func() (remove func() error, err error)
 	// events returns a counter whose increase is reported.
 	events    func() int64
 	eventName string
@@ -71,6 +74,7 @@ type trial struct {
 	ctx  context.Context // canceled when the current execution ends
 
 	loaded   bool         // the first execution has stored the workload's data
+	cursor   int64        // the revision before the loaded changes of a replay
 	idleRate usage        // the CPU time of one idle second, which the samples exclude
 	serial   atomic.Int64 // makes names and values unique
 	helper   int          // the PID of a running command or lone member, or 0
@@ -141,6 +145,9 @@ func (c *Client) close() error {
 
 // measure warms the operation up, and summarizes its samples.
 func (t *trial) measure(op operation) (Result, error) {
+	if op.burden != nil {
+		return t.measureOverhead(op)
+	}
 	if t.row.Has(Waits) {
 		if err := t.measureIdleRate(); err != nil {
 			return Result{}, err

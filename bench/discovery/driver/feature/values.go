@@ -130,6 +130,21 @@ func (t *trial) newKey(prefix string) func(int) string {
 
 func put(t *trial) (operation, error) { return t.write(1, t.Size, t.ownKey(strong), t.Put), nil }
 
+// transact writes two keys, on the condition that the first still has its previous write.
+func transact(t *trial) (operation, error) {
+	paths := keys(t.newDir(), 2)
+	var value string
+	var revision int64
+	return operation{
+		do: func() (err error) {
+			value = t.newValue(t.Size)
+			revision, err = t.Swap(paths, value, revision)
+			return err
+		},
+		check: func() error { return t.confirm(paths[1], value) },
+	}, nil
+}
+
 func putEventual(t *trial) (operation, error) {
 	return t.write(t.Size, valueSize, t.ownKey(eventual), t.Put), nil
 }

@@ -64,15 +64,35 @@ func (t *trial) deliver(
 		return operation{}, err
 	}
 	await, err := t.watch(slices.Repeat(paths, watchersPerPath), watch)
+	return t.writeAndAwait(paths, watchersPerPath, await), err
+}
+
+// deliverBelow is like deliver, but has one watcher of the directory of the paths, which must exist.
+func (t *trial) deliverBelow(
+	dir string, paths []string, watch func(string, func(string)) error,
+) (operation, error) {
+	await, err := t.watch([]string{dir}, watch)
+	return t.writeAndAwait(paths, 1, await), err
+}
+
+func (t *trial) writeAndAwait(paths []string, watchers int, await func(string, int) error) operation {
 	turn := 0
-	return operation{items: watchersPerPath, do: func() error {
+	return operation{items: watchers, do: func() error {
 		turn++
 		value := t.newValue(valueSize)
 		if err := t.Put(paths[turn%len(paths)], value); err != nil {
 			return err
 		}
-		return await(value, watchersPerPath)
-	}}, err
+		return await(value, watchers)
+	}}
+}
+
+func watchTree(t *trial) (operation, error) {
+	paths := keys(t.dir(strong), t.Size)
+	if err := t.load(t.store(paths, stored)); err != nil {
+		return operation{}, err
+	}
+	return t.deliverBelow(t.dir(strong), paths, t.WatchTree)
 }
 
 func watchOne(t *trial) (operation, error) {
