@@ -3,6 +3,7 @@ package tree
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -76,13 +77,14 @@ type changeReader struct {
 	readableDirs map[string]bool // the results of mayReadAncestors, by parent
 }
 
+// readPage selects the changes before it converts them, so that it allocates each of the page's
+// large slices once.
 func (r *changeReader) readPage(l *changeLog, after tiers.Zxid) *tiers.LogPage {
 	page := &tiers.LogPage{After: r.t.zxid}
 	var (
-		visible []tiers.LoggedChange // of all commits, which share this allocation
-		counts  []int                // the number of visible changes of each commit
-		bytes   int64
-		scanned int
+		selected         = make([]*loggedChange, 0, 8)
+		bytes            int64
+		commits, scanned int
 	)
 	previous := after
 	for c := range l.queue.after(after) {
@@ -95,24 +97,37 @@ func (r *changeReader) readPage(l *changeLog, after tiers.Zxid) *tiers.LogPage {
 		if !tiers.AtOrBelow(c.path, r.path) {
 			continue
 		}
-
-		bytes += c.size()
-		if n := len(page.Commits); n == 0 || page.Commits[n-1].Zxid != c.zxid {
-			page.Commits = append(page.Commits, tiers.LoggedCommit{Zxid: c.zxid})
-			counts = append(counts, 0)
+		if n := len(selected); n == 0 || selected[n-1].zxid != c.zxid {
+			commits++
 		}
+		bytes += c.size()
+		selected = append(selected, c)
+	}
+	if commits > 0 {
+		page.Commits = r.publicCommits(selected, commits)
+	}
+	return page
+}
+
+// publicCommits converts the changes of n commits, and counts those that the caller may not read.
+func (r *changeReader) publicCommits(changes []*loggedChange, n int) []tiers.LoggedCommit {
+	commits := make([]tiers.LoggedCommit, 0, n)
+	visible := make([]tiers.LoggedChange, 0, len(changes)) // the commits share this allocation
+	first := 0                                             // the current commit's index in visible
+	for _, c := range changes {
+		if len(commits) == 0 || commits[len(commits)-1].Zxid != c.zxid {
+			commits = append(commits, tiers.LoggedCommit{Zxid: c.zxid})
+			first = len(visible)
+		}
+		commit := &commits[len(commits)-1]
 		if !r.mayRead(c) {
-			page.Commits[len(counts)-1].Hidden++
+			commit.Hidden++
 			continue
 		}
 		visible = append(visible, tiers.LoggedChange{Path: c.path, Old: c.public(c.old), New: c.public(c.now)})
-		counts[len(counts)-1]++
+		commit.Changes = slices.Clip(visible[first:])
 	}
-
-	for i, n := range counts {
-		page.Commits[i].Changes, visible = visible[:n:n], visible[n:]
-	}
-	return page
+	return commits
 }
 
 // mayRead reports whether the caller may read both states of c, and also the current znode and its
