@@ -36,8 +36,8 @@ func TestBurstsAlternateAndAddUpToOneSamplePerRound(t *testing.T) {
 			latency := load.NewLatency()
 			latency.Add(time.Duration(strings.Count(order, system)))
 			text, err := latency.Encode()
-			return measured{server: time.Second, Result: load.Result{Count: 10, Latency: text,
-				Seconds: burst.spec.Duration.Seconds()}}, err
+			return measured{server: time.Second, Count: 10, Latency: text,
+				Seconds: burst.spec.Duration.Seconds()}, err
 		})
 	if want := "abbaab" + "baaa"; order != want {
 		t.Errorf("order of bursts = %s, want %s", order, want)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/bench/load"
 	"github.com/strata-coord/strata/bench/report"
 )
 
@@ -51,10 +50,10 @@ func TestRecordScalesCPUTimeAndComputesKeptShare(t *testing.T) {
 	r := newRecorder()
 	// The runner's window is twice as long as the driver's, so half of the CPU time counts.
 	r.record(step{name: "peak"}, report.Strata, 3, measured{
-		Result: load.Result{Count: 1000, Seconds: 1}, window: 2e9, server: 4e9, client: 2e9,
+		Count: 1000, Seconds: 1, window: 2e9, server: 4e9, client: 2e9,
 	}, nil)
 	r.record(step{name: "overload", overloads: "peak"}, report.Strata, 3, measured{
-		Result: load.Result{Count: 900, Seconds: 1, Values: map[string]float64{"shed": 0.5}},
+		Count: 900, Seconds: 1, Values: map[string]float64{"shed": 0.5},
 	}, nil)
 	got := r.samples
 	if len(got) != 2 || got[0].System != report.Strata || got[0].Round != 3 || got[0].Server != 2 ||

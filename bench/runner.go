@@ -313,7 +313,7 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ measured
 			return measured{}, err
 		}
 		values := map[string]float64{"idle": share / float64(len(idle))}
-		return measured{Result: load.Result{Values: values}}, nil
+		return measured{Values: values}, nil
 	case populate:
 		return r.populate(ctx, d, spec)
 	case catchUp:

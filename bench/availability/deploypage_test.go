@@ -11,7 +11,7 @@ func TestDeployIsComparedByLibrary(t *testing.T) {
 	}
 	slowCurator := good(curator)
 	slowCurator.During.Reached = 50
-	theirs := []result{{measurement: measurement{Services: []serviceResult{slowCurator, good(kazoo)}}}}
+	theirs := []result{{Services: []serviceResult{slowCurator, good(kazoo)}}}
 	for _, test := range []struct {
 		library string
 		change  func(*serviceResult)
@@ -26,7 +26,7 @@ func TestDeployIsComparedByLibrary(t *testing.T) {
 	} {
 		s := good(test.library)
 		test.change(&s)
-		ours := []result{{measurement: measurement{Services: []serviceResult{s}}}}
+		ours := []result{{Services: []serviceResult{s}}}
 		if got := strings.Join(deployDeficits(ours, theirs), " "); got != test.want {
 			t.Errorf("deficits of %+v = %q, want %q", s, got, test.want)
 		}

@@ -9,9 +9,8 @@ import (
 )
 
 func goodResult(fault string) result {
-	return result{Fault: fault, measurement: measurement{
-		Writes: count{100, 100}, Reads: count{100, 100}, PauseMillis: 100, Recovered: true,
-	}}
+	return result{Fault: fault,
+		Writes: count{100, 100}, Reads: count{100, 100}, PauseMillis: 100, Recovered: true}
 }
 
 func TestDeficitsFollowStatedRule(t *testing.T) {

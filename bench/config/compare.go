@@ -107,11 +107,11 @@ func quantile(all []float64, part float64) float64 {
 // writeTable writes the median of all rounds, and each peer's ratio to Strata in the same round.
 func writeTable(w io.Writer, systems []comparedSystem, all [][]values.Results, p values.Plan) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	head := ""
+	var head strings.Builder
 	for _, s := range systems {
-		head += "\t" + s.name
+		head.WriteString("\t" + s.name)
 	}
-	fmt.Fprintln(t, head)
+	fmt.Fprintln(t, head.String())
 	for _, row := range []struct {
 		name string
 		of   func(*values.Results) float64 // returns 0 if the system lacks the feature
@@ -129,7 +129,8 @@ func writeTable(w io.Writer, systems []comparedSystem, all [][]values.Results, p
 		{"linearizable read latency, µs",
 			func(f *values.Results) float64 { return f.ReadLatest }, 1e3},
 	} {
-		line := row.name
+		var line strings.Builder
+		line.WriteString(row.name)
 		for i := range systems {
 			var is, ratios []float64
 			for round := range all[i] {
@@ -138,14 +139,14 @@ func writeTable(w io.Writer, systems []comparedSystem, all [][]values.Results, p
 			}
 			switch x := quantile(is, 0.5); {
 			case x == 0:
-				line += "\tnone"
+				line.WriteString("\tnone")
 			case i == 0:
-				line += fmt.Sprintf("\t%.3g", x)
+				line.WriteString(fmt.Sprintf("\t%.3g", x))
 			default:
-				line += fmt.Sprintf("\t%.3g (%.2g×)", x, quantile(ratios, 0.5))
+				line.WriteString(fmt.Sprintf("\t%.3g (%.2g×)", x, quantile(ratios, 0.5)))
 			}
 		}
-		fmt.Fprintln(t, line)
+		fmt.Fprintln(t, line.String())
 	}
 	return t.Flush()
 }

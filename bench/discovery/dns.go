@@ -155,7 +155,7 @@ func betweenFastEchoes(responses, echoes []time.Duration) (selected []time.Durat
 
 // dnsAddr extracts the DNS address from an agent's ready line.
 func dnsAddr(line string) string {
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		if addr, ok := strings.CutPrefix(word, "dns="); ok {
 			return addr
 		}

@@ -13,7 +13,7 @@ var putRow = feature.Row{Interface: feature.HTTP, Name: "put", Title: "Write", S
 
 // costs returns a cell with times in milliseconds.
 func costs(servers, client, latency float64) cell {
-	return cell{Result: feature.Result{Servers: servers / 1e3, Client: client / 1e3, Latency: latency / 1e3}}
+	return cell{Servers: servers / 1e3, Client: client / 1e3, Latency: latency / 1e3}
 }
 
 var failed = cell{err: errors.New("status 503:\n`busy`")}

@@ -21,7 +21,7 @@ func TestCheckExcusesOnlyZooKeeperHoldersOfARestartedMember(t *testing.T) {
 		{"rejected credentials", true, burst.Status{Rejections: 1}, 1},
 	} {
 		crash := &trial{restarted: [members]bool{1: true}}
-		crash.checkGroup(&group{Spec: burst.Spec{Role: burst.Write, Go: c.isGo}, Status: c.status})
+		crash.checkGroup(&group{Role: burst.Write, Go: c.isGo, Status: c.status})
 		if len(crash.violations) != c.want {
 			t.Errorf("%s: violations = %v, want %d", c.name, crash.violations, c.want)
 		}

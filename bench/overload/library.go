@@ -67,10 +67,9 @@ func RunLibrary(ctx context.Context, args []string, w io.Writer) error {
 
 // withService calls f with a new service of the given size.
 func (p *plan) withService(ctx context.Context, system string, instances int, f func(*trial) error) error {
-	t := &trial{plan: p, system: system, measurement: measurement{
+	t := &trial{plan: p, system: system,
 		name: "library", tls: true, instances: instances,
-		perform: func(t *trial, _ context.Context) ([]string, error) { return nil, f(t) },
-	}}
+		perform: func(t *trial, _ context.Context) ([]string, error) { return nil, f(t) }}
 	if _, err := t.run(ctx); err != nil {
 		return fmt.Errorf("measure the library of %s: %w", system, err)
 	}

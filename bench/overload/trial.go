@@ -129,8 +129,8 @@ func (t *trial) startCluster(ctx context.Context, dir string) (err error) {
 
 // newGroup describes n of the system's own clients, which are Go clients for Strata.
 func (t *trial) newGroup(role burst.Role, n int) *group {
-	g := &group{driver: t.driver, Spec: burst.Spec{Role: role, Clients: n, Opening: maxOpening,
-		Callers: 1, Keys: t.keys, Servers: t.cluster.Servers(), TLSDir: t.tlsDir}}
+	g := &group{driver: t.driver, Role: role, Clients: n, Opening: maxOpening,
+		Callers: 1, Keys: t.keys, Servers: t.cluster.Servers(), TLSDir: t.tlsDir}
 	if t.system == strata {
 		g.Go, g.Servers = true, t.cluster.Members()
 	}

@@ -44,11 +44,12 @@ func Run(ctx context.Context, s System, in io.Reader, out io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", lines.Text(), err)
 		}
-		response := words[0]
+		var response strings.Builder
+		response.WriteString(words[0])
 		for _, t := range took {
-			response += " " + strconv.FormatInt(int64(t), 10)
+			response.WriteString(" " + strconv.FormatInt(int64(t), 10))
 		}
-		if _, err := fmt.Fprintln(out, response); err != nil {
+		if _, err := fmt.Fprintln(out, response.String()); err != nil {
 			return err
 		}
 	}
