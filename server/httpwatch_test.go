@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/admin/watchjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // watchLine is any line of GET /v1/tree/watch.
 type watchLine struct {
-	api.WatchRecord
+	watchjson.Record
 	StalenessMS *int64 `json:"staleness_ms"`
 	Status      int
 }

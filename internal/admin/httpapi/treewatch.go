@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/admin/watchjson"
 	"github.com/strata-coord/strata/internal/api/delivery"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -90,7 +90,7 @@ func sendEvents(ctx context.Context, out *watchWriter, t data.Tree, path string,
 			return fmt.Errorf("watch %s: this server has no memory for a watch of %d or more znodes: watch a smaller subtree, use another member or agent, or raise the memory limit",
 				path, len(held.paths))
 		}
-		if err := send(api.NewWatchRecord(&e)); err != nil {
+		if err := send(watchjson.NewRecord(&e)); err != nil {
 			return err
 		}
 	}
@@ -100,17 +100,17 @@ func sendEvents(ctx context.Context, out *watchWriter, t data.Tree, path string,
 // withoutMetadata returns a function that passes records to send, except those of Strata's own
 // znodes. It delays each record until the next one, because an omitted record can carry the mark of
 // their group.
-func withoutMetadata(send func(api.WatchRecord) error) func(api.WatchRecord) error {
-	var delayed api.WatchRecord // Event is empty if there is none
+func withoutMetadata(send func(watchjson.Record) error) func(watchjson.Record) error {
+	var delayed watchjson.Record // Event is empty if there is none
 	release := func() error {
 		r := delayed
-		delayed = api.WatchRecord{}
+		delayed = watchjson.Record{}
 		if r.Event == "" {
 			return nil
 		}
 		return send(r)
 	}
-	return func(r api.WatchRecord) error {
+	return func(r watchjson.Record) error {
 		if !tiers.AtOrBelow(r.Path, tiers.OwnPath) {
 			if err := release(); err != nil {
 				return err

@@ -4,20 +4,20 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/admin/watchjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestOmittedMetadataPassesItsMarkToEarlierRecord(t *testing.T) {
-	record := func(path string, last bool) api.WatchRecord {
-		return api.WatchRecord{Event: "deleted", Path: path, Last: last}
+	record := func(path string, last bool) watchjson.Record {
+		return watchjson.Record{Event: "deleted", Path: path, Last: last}
 	}
-	var got []api.WatchRecord
-	send := withoutMetadata(func(r api.WatchRecord) error {
+	var got []watchjson.Record
+	send := withoutMetadata(func(r watchjson.Record) error {
 		got = append(got, r)
 		return nil
 	})
-	for _, r := range []api.WatchRecord{
+	for _, r := range []watchjson.Record{
 		record("/a", false), record("/b", false), record(tiers.OwnPath+"/x", true),
 		record(tiers.OwnPath, true),
 		record("/c", false), record(tiers.OwnPath+"2", true),
@@ -26,7 +26,7 @@ func TestOmittedMetadataPassesItsMarkToEarlierRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := []api.WatchRecord{
+	want := []watchjson.Record{
 		record("/a", false), record("/b", true), record("/c", false), record(tiers.OwnPath+"2", true),
 	}
 	if !slices.Equal(got, want) {

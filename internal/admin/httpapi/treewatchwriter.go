@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/admin/watchjson"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 )
 
@@ -35,8 +35,8 @@ type watchWriter struct {
 
 	w       http.ResponseWriter
 	pending bytes.Buffer
-	record  api.WatchRecord // saves an allocation for each event
-	fresh   time.Time       // the last argument of setFresh
+	record  watchjson.Record // saves an allocation for each event
+	fresh   time.Time        // the last argument of setFresh
 }
 
 func newWatchWriter(w http.ResponseWriter) *watchWriter {
@@ -54,12 +54,12 @@ func (out *watchWriter) setFresh(asOf time.Time) {
 }
 
 // sendEvent sends r, and flushes at the end of its group.
-func (out *watchWriter) sendEvent(r api.WatchRecord) error {
+func (out *watchWriter) sendEvent(r watchjson.Record) error {
 	out.lock()
 	defer out.unlock()
 	out.record = r
 	err := out.send(&out.record, r.Last)
-	out.record = api.WatchRecord{}
+	out.record = watchjson.Record{}
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/admin/watchjson"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -83,7 +84,7 @@ func (c *ZnodeCommand) Print(cmd *cobra.Command, v any, text string) error {
 // ZnodeRecord is the JSON output for a znode or a watch event. It extends the record of the HTTP
 // API with the remaining metadata.
 type ZnodeRecord struct {
-	api.WatchRecord
+	watchjson.Record
 	// HasTTL marks a TTL znode. Only "strata stat" sets it, because a Stat does not include it.
 	HasTTL bool `json:"has_ttl,omitempty"`
 	*statRecord
@@ -113,7 +114,7 @@ func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
 
 // NewEventRecord returns the JSON record of a watch event.
 func NewEventRecord(e *data.Event) *ZnodeRecord {
-	r := &ZnodeRecord{WatchRecord: api.NewWatchRecord(e)}
+	r := &ZnodeRecord{Record: watchjson.NewRecord(e)}
 	if e.Kind == data.Present {
 		r.statRecord = newStatRecord(&e.Stat)
 	}
