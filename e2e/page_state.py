@@ -100,10 +100,12 @@ def only_an_existing_service_can_be_removed() -> None:
 def a_release_that_was_rolled_back_says_so() -> None:
     with console() as (member, client, page):
         client.create("/config/app", b"old", makepath=True)
-        apply_release(member, "sale", {"/config/app": "new"})
+        apply_release(member, "sale", {"/config/app": "new", "/config/added": "new"})
         page.driver.get(f"http://{member.admin}/#/release/sale")
         page.shows("release", "applied")
         page.click("release", "Roll back")
+        page.shows("dialog", "/config/added (will be deleted)")
+        page.lacks("dialog", "/config/app (will")
         page.click("dialog", "Roll back")
         page.shows("release", "rolled back", "rolled it back")
         page.lacks("release", "applied", "Roll back", "was modified")

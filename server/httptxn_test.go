@@ -221,6 +221,13 @@ func TestHTTPPagesListEveryChildWithItsValue(t *testing.T) {
 				t.Errorf("%s = %q in %d pages, want %q in 2", dir, got, pages, want)
 			}
 		}
+
+		w := httptest.NewRecorder()
+		c.server(node).AdminHandler().ServeHTTP(w,
+			localRequest(t.Context(), "GET", "/v1/tree?values=true&path=/jobs&after=/jobs/j2", "", ""))
+		if w.Code != http.StatusBadRequest {
+			t.Errorf("page after a path = %d, want 400", w.Code)
+		}
 	})
 }
 

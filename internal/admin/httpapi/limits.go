@@ -133,11 +133,9 @@ func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	}
 	interrupted, err := steps.UntilOutage(ctx, *t, limitOutageTimeout,
 		func(ctx context.Context) error { return apply(ctx, *t, l) })
-	if unknown, sent := errors.AsType[*tiers.UnknownOutcomeError](err); interrupted && sent {
-		err = &tiers.UnknownOutcomeError{Write: unknown.Write, Cause: errors.New(
-			`this server cannot reach a quorum, but the change may take effect when that returns: then check "strata limit list"`)}
-	} else if interrupted {
-		err = fmt.Errorf("this server cannot reach a quorum: retry once a majority of the voters is reachable (%w)", err)
+	if interrupted { // any of the attempts may have been sent
+		err = &tiers.UnknownOutcomeError{Cause: errors.New(
+			`this server cannot reach a quorum: once it can, check with "strata limit list" whether the change has taken effect`)}
 	}
 	return l, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api"
@@ -16,6 +17,10 @@ import (
 func (z *shownZnode) scanChildren(r *http.Request, t data.Tree, query url.Values) error {
 	if query.Get("like") != "" {
 		return fmt.Errorf("like cannot be combined with values=true: use prefix: %w", tiers.ErrBadArguments)
+	}
+	if after := query.Get("after"); strings.Contains(after, "/") { // a path would restart the listing
+		return fmt.Errorf("after=%.200q: want a name, such as the field next of the previous page: %w",
+			after, tiers.ErrBadArguments)
 	}
 	limit, err := pageLimit(query)
 	if err != nil {

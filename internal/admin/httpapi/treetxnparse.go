@@ -24,7 +24,7 @@ const maxTxnOps = 10_000
 
 var (
 	errTooManyOps = fmt.Errorf("a transaction is limited to %d operations: split it", maxTxnOps)
-	errNoList     = errors.New(`want one JSON array of objects, such as [{"op": "put", "path": "/a", "value": "1"}]`)
+	errNoList     = errors.New(`want one JSON array of objects in UTF-8, such as [{"op": "put", "path": "/a", "value": "1"}]`)
 )
 
 // opKinds has the equivalent ZooKeeper request of each operation, and its fields other than op and

@@ -55,7 +55,7 @@ const changeOf = (c) => (c.deleted ? "deleted" : c.created ? "created" : "versio
 
 function confirmRollback() {
   const {name, state, paths, changes} = release;
-  const list = paths || changes.map((c) => c.path);
+  const list = paths || changes.map((c) => c.path + (c.created ? " (will be deleted)" : ""));
   confirm({
     title: `Roll back release ${name}?`,
     word: "Roll back",

@@ -59,7 +59,7 @@ strong or readonly route, because it may be a lock. All members must be running.
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
 			err := cli.PrintRoutes(cmd.OutOrStdout(), a.Routes)
-			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s%s\n", describeChangeLogs(&a), since)
+			_, more := fmt.Fprintf(cmd.OutOrStdout(), "\n%s\n%s", since, describeChangeLogs(&a))
 			return errors.Join(err, more)
 		},
 	}
