@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -98,6 +99,28 @@ func TestHTTPChangesRefusesInvalidCursors(t *testing.T) {
 			c.Isolate(i)
 		}
 		getChanges(t, srv, "", ahead, 503)
+	})
+}
+
+func TestStoppingServerEndsPollOfChangesWithItsProgress(t *testing.T) {
+	atEachServerKind(t, func(t *testing.T, c *endingCluster, node int) {
+		srv := c.server(node)
+		enableChangeLog(t, c.Node(0), "/t", 1<<20)
+		cursor := getChanges(t, srv, "", "path=/t", 200).After
+		other := txnCall{ops: putA}.expect(t, srv, 200, "")[0].ChangedZxid
+
+		const delay = 20500 * time.Millisecond // between two reads of an idle poll
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(func() {
+			time.Sleep(delay)
+			_ = srv.Close()
+		})
+		began := time.Now()
+		p := getChanges(t, srv, "", "path=/t/idle&wait=1m&after="+cursor, 200)
+		if elapsed := time.Since(began); p.After < other || elapsed > delay+time.Second {
+			t.Errorf("poll = %s after %v, want the cursor %s after %v", p.text, elapsed, other, delay)
+		}
 	})
 }
 

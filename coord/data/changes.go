@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/changelog"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -39,8 +40,8 @@ type Change struct {
 //
 // The route of path must keep a change log; see coord.Route. The first cursor is Subtree.Zxid, or
 // the Event.Zxid of a consistent mark, and later ones are Commit.Zxid. A cursor is valid at every
-// member, and across restarts. While only other paths change, Changes yields an empty commit about
-// once a second, so that a stored cursor can keep up with the log.
+// member, and across restarts. While only other paths change, Changes yields an empty commit every
+// few seconds, so that a stored cursor can keep up with the log.
 //
 // A change is hidden unless the caller may read both of its states, and also the current znode and
 // its ancestors up to path, where they exist.
@@ -67,18 +68,23 @@ func Changes(ctx context.Context, t Tree, path string, after tiers.Zxid) iter.Se
 			return
 		}
 
-		r := changelog.NewReader(t.Tier(), path, after)
-		defer r.Close()
-		if err := yieldCommits(ctx, r, after, yield); err != nil && ctx.Err() == nil {
+		if err := yieldCommits(ctx, t.Tier(), path, after, yield); err != nil && ctx.Err() == nil {
 			yield(Commit{}, opError(what, path, err))
 		}
 	}
 }
 
-// yieldCommits yields what r reads after the cursor. It returns nil if the consumer has stopped.
+// yieldCommits yields the commits after the cursor. It returns nil if the consumer has stopped.
 func yieldCommits(
-	ctx context.Context, r *changelog.Reader, cursor tiers.Zxid, yield func(Commit, error) bool,
+	ctx context.Context, t tiers.Tier, path string, cursor tiers.Zxid, yield func(Commit, error) bool,
 ) error {
+	r := changelog.NewReader(t, path, cursor)
+	defer r.Close()
+	var closed <-chan struct{} // closing a node or an agent causes no watch event
+	if entry := apptier.EntryOf(t); entry != nil {
+		closed = entry.Node.Done()
+	}
+
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		page, err := r.Read(ctx)
@@ -94,7 +100,7 @@ func yieldCommits(
 				}
 			}
 			backoff.Reset()
-			err = r.Wait(ctx)
+			err = r.Wait(ctx, closed)
 		}
 		if retry.Transient(err) {
 			err = retry.Sleep(ctx, backoff.Next())

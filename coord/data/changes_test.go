@@ -335,6 +335,18 @@ func TestChangesExplainsWhyPathHasNoLog(t *testing.T) {
 	})
 }
 
+func TestChangesEndsWhenNodeIsClosed(t *testing.T) {
+	onLogCluster(t, 1<<20, func(t *testing.T, c *logCluster) {
+		n := c.Agent(c.AddAgent())
+		x := consume(t, n, "/sched", c.cursor("/sched/a"))
+		x.want(t, time.Minute, nil)
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		x.want(t, promptly, strata.ErrClosed)
+	})
+}
+
 func TestChangesRemovesItsWatchWhenConsumerStops(t *testing.T) {
 	onLogCluster(t, 1<<20, func(t *testing.T, c *logCluster) {
 		n, cursor := c.Node(1), c.cursor("/sched/a")

@@ -8,14 +8,15 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// idleInterval is how often a waiting Reader reads without a watch event. That advances its cursor
-// past the commits of other paths, and finds what causes no event: a change that ACLs hide from
-// the watch, or a restart of the log.
-const idleInterval = time.Second
+// A waiting Reader also reads without a watch event. That advances its cursor past the commits of
+// other paths, and finds what causes no event: a change that ACLs hide from the watch, or a restart
+// of the log. The interval doubles while the path is idle, so that many readers cost little.
+const minIdleInterval, maxIdleInterval = time.Second, 4 * time.Second
 
 // Reader pages through the commits at and below one path. Its cursor alone decides what it reads
 // next, so a lost or repeated watch event can only change when it does. It is not safe for
@@ -29,6 +30,7 @@ type Reader struct {
 	generation uint32        // the tiers.Contract.Generation of the first read
 	more       bool          // the last read has not reached the end of the log
 	wake       notify.Signal // nil until the watch is set
+	idle       time.Duration // the interval of the last Wait, or 0 after a commit
 }
 
 // NewReader returns a Reader for the commits after the given zxid. With tiers.NoCursor, it starts
@@ -74,6 +76,9 @@ func (r *Reader) Read(ctx context.Context) (*tiers.LogPage, error) {
 	}
 	r.started, r.generation = true, contract.Generation
 	r.after, r.more = v.Changes.After, v.Changes.After < v.Zxid
+	if len(v.Changes.Commits) > 0 {
+		r.idle = 0
+	}
 	return v.Changes, nil
 }
 
@@ -81,16 +86,32 @@ func (r *Reader) Read(ctx context.Context) (*tiers.LogPage, error) {
 func (r *Reader) More() bool { return r.more }
 
 // Wait blocks until the next Read may return a commit or advance the cursor. It fails if ctx is
-// done, or if it cannot set the watch.
-func (r *Reader) Wait(ctx context.Context) error {
+// done or it cannot set the watch, and with tiers.ErrClosed once stop is closed. stop may be nil.
+func (r *Reader) Wait(ctx context.Context, stop <-chan struct{}) error {
 	if r.more {
 		return nil
 	}
-	if r.wake != nil {
-		return r.wake.WaitFor(ctx, idleInterval)
+	if r.wake == nil {
+		return r.watch()
 	}
 
-	// The watch misses the commits since the last read, so the caller must read before it waits.
+	r.idle = min(max(2*r.idle, minIdleInterval), maxIdleInterval)
+	timer := time.NewTimer(r.idle)
+	defer timer.Stop()
+	select {
+	case <-r.wake:
+	case <-timer.C:
+	case <-stop:
+		return tiers.ErrClosed
+	case <-ctx.Done():
+		return ctxerr.Of(ctx)
+	}
+	return nil
+}
+
+// watch sets the watch. That misses the commits since the last read, so the caller must read again
+// before it waits.
+func (r *Reader) watch() error {
 	wake := notify.NewSignal()
 	if err := r.tier.AddWatch(r.path, tiers.ScopeRecursive, wake); err != nil {
 		return err

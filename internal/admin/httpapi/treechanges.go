@@ -95,15 +95,14 @@ func (z *Tree) readChanges(r *http.Request) (*tiers.LogPage, error) {
 
 // awaitChanges is like reader.Wait, but the end of the wait is not an error, and a shutdown is.
 func (z *Tree) awaitChanges(waiting context.Context, reader *changelog.Reader) error {
-	if err := reader.Wait(waiting); err != nil && waiting.Err() == nil {
-		return err
-	}
-	select {
-	case <-z.Stopping: // Wait returns at least once a second
+	err := reader.Wait(waiting, z.Stopping)
+	switch {
+	case errors.Is(err, tiers.ErrClosed):
 		return longpoll.ErrStopping
-	default:
+	case waiting.Err() != nil:
 		return nil
 	}
+	return err
 }
 
 func readLogPage(ctx context.Context, reader *changelog.Reader) (*tiers.LogPage, error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"sync/atomic"
+	"time"
 )
 
 // Logged is the prefix of Strata's strong route with a change log.
@@ -114,6 +115,7 @@ func putBesideConsumers(t *trial) (operation, error) {
 		paths = append(paths, dir+"/value")
 	}
 	op.burden = func() (func() error, error) { return t.startConsumers(paths) }
+	op.period = 4 * time.Second // of an idle consumer's reads
 	return op, t.storeLogged(largeLog, paths)
 }
 

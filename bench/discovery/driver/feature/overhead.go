@@ -36,8 +36,15 @@ func (t *trial) sampleWith(op operation, burdened bool) (r Result, err error) {
 		}
 		defer func() { err = cmp.Or(err, remove()) }()
 	}
-	if r, err = t.sample(op, new(proxy), briefTime); err != nil || t.Quick {
+	if t.Quick {
+		return t.sample(op, new(proxy), briefTime)
+	}
+	warmUp := briefTime
+	if burdened {
+		warmUp = max(warmUp, op.period)
+	}
+	if r, err = t.sample(op, new(proxy), warmUp); err != nil {
 		return r, err
 	}
-	return t.sample(op, new(proxy), sampleTime)
+	return t.sample(op, new(proxy), max(sampleTime, op.period))
 }

@@ -59,6 +59,8 @@ type operation struct {
 	check func() error
 	// burden adds something whose overhead the row measures, and is not measured itself.
 	burden func() (remove func() error, err error)
+	// period is the interval of the burden's periodic work, which a sample must cover once.
+	period time.Duration
 	// events returns a counter whose increase is reported.
 	events    func() int64
 	eventName string
