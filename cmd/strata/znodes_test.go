@@ -40,7 +40,7 @@ func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
 		{"", "ls /a/b", 0, ""},
 		{"", "ls /a/b -o json", 0, `{"path":"/a/b","children":[]}` + "\n"},
 		{"", "stat /a/b", 0, "path      /a/b\nversion   1, modified *"},
-		{"", "stat /a/b -o json", 0, `{"path":"/a/b","version":1,"size":10,"num_children":0,*`},
+		{"", "stat /a/b -o json", 0, `{"path":"/a/b","version":1,"size":10,"created_zxid":*`},
 		{"", "rm /a", 1, "use -r"},
 		{"", "rm -r /a", 0, ""},
 		{"", "rm / -r", 1, "cannot be deleted"},
