@@ -201,7 +201,7 @@ var (
 	}
 	// iterators end without an error, so they cannot name a cause.
 	iterators = []string{
-		"data.Watch", "lock.Election.Observe", "lock.Counter.Watch", "rollout.Follow",
+		"data.Watch", "data.Changes", "lock.Election.Observe", "lock.Counter.Watch", "rollout.Follow",
 	}
 	// blockingCalls run until the deadline even without a fault, like the variants named "busy".
 	blockingCalls = append([]string{
