@@ -15,8 +15,8 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
-	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/throttle"
 	"github.com/strata-coord/strata/internal/text/confparse"
 	"github.com/strata-coord/strata/internal/traffic/gate"
@@ -131,7 +131,7 @@ func (c *Limits) change(r *http.Request) (l traffic.Limit, err error) {
 	if r.Method == http.MethodDelete {
 		apply = limits.Remove
 	}
-	interrupted, err := steps.UntilOutage(ctx, *t, limitOutageTimeout,
+	interrupted, err := apptier.UntilOutage(ctx, *t, limitOutageTimeout,
 		func(ctx context.Context) error { return apply(ctx, *t, l) })
 	if interrupted { // any of the attempts may have been sent
 		err = &tiers.UnknownOutcomeError{Cause: errors.New(

@@ -9,7 +9,6 @@ import (
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/apptier"
-	"github.com/strata-coord/strata/internal/recipe/steps"
 	"github.com/strata-coord/strata/internal/recipe/versions"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -48,7 +47,7 @@ func withQuorum(
 		return errNoQuorum
 	}
 
-	interrupted, err := steps.UntilOutage(ctx, node, outagePollInterval, read)
+	interrupted, err := apptier.UntilOutage(ctx, node, outagePollInterval, read)
 	_, limited := errors.AsType[*tiers.LimitedError](err)
 	// The read can detect the outage first, and a wrapper of the node may not report it at all.
 	unavailable := errors.Is(err, tiers.ErrUnavailable) && !limited && ctx.Err() == nil
