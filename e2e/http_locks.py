@@ -41,8 +41,8 @@ MIN_PLACES = 128  # the waiters that any server holds
 # that all jobs share, so an overlap appears as a decreasing token. The job exits with the status in the file "exit".
 JOB = """
 (trap '' TERM; while :; do echo "$STRATA_LOCK_TOKEN" >> "$0/../work"; : > "$0/active"; sleep 0.05; done) &
-echo "$$ $!" > "$0/pids.new" && mv "$0/pids.new" "$0/pids"
 trap ': > "$0/terminated"' TERM
+echo "$$ $!" > "$0/pids.new" && mv "$0/pids.new" "$0/pids"
 until [ -s "$0/exit" ]; do sleep 0.05; done
 exit "$(cat "$0/exit")"
 """
