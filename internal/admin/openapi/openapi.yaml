@@ -168,12 +168,10 @@ paths:
       responses:
         "200":
           description: >-
-            The events. `last` ends a group, and `zxid` marks a group that leads to exactly the
+            The events as `application/x-ndjson`, each with the schema `WatchRecord`. A generated
+            client cannot stream them. `last` ends a group, and `zxid` marks one that leads to exactly the
             subtree at that zxid. A `heartbeat` arrives every second. An `error` ends the stream, for
             example if the server stops, has no memory for the paths, or the user is removed.
-          content:
-            application/x-ndjson:
-              schema: {$ref: "#/components/schemas/WatchRecord"}
         default: {$ref: "#/components/responses/Error"}
   /v1/tree/changes:
     get:
