@@ -21,7 +21,7 @@ const (
 	sampleTime, briefTime = time.Second, 100 * time.Millisecond
 	// A trial takes minSamples samples, and a further one if their spread exceeds maxSpread, so
 	// that the median excludes an outlier. It begins none after samplingLimit. These limits keep a
-	// run of all rows below a quarter of an hour.
+	// run of all rows below twenty minutes.
 	minSamples, maxSamples = 2, 3
 	maxSpread              = 0.1
 	samplingLimit          = 4 * time.Second
