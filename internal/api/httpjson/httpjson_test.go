@@ -1,6 +1,7 @@
 package httpjson_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -44,6 +45,27 @@ func TestErrorMapsToStatusAndRetryAfter(t *testing.T) {
 			w.Body.String() != err.Error()+"\n" {
 			t.Errorf("%v: response = %d %v %q, want %d with Retry-After %q",
 				err, w.Code, w.Header(), w.Body, tc.status, tc.retryAfter)
+		}
+	}
+}
+
+func TestErrorExplainsTimeoutWithoutKnownCause(t *testing.T) {
+	const remedy = `: the cluster did not respond in time: run "strata status" to check its quorum`
+	for _, tc := range []struct {
+		err    error
+		suffix string
+	}{
+		{context.DeadlineExceeded, remedy},
+		{&tiers.UnknownOutcomeError{Cause: context.DeadlineExceeded}, remedy},
+		{fmt.Errorf("%w: %w", context.DeadlineExceeded, tiers.ErrUnavailable), ""},
+		{fmt.Errorf("%w: %w", context.DeadlineExceeded, &tiers.LimitedError{}), ""},
+		{httpjson.BadRequest("read the request body: %w", context.DeadlineExceeded), ""},
+		{context.Canceled, ""},
+	} {
+		w := httptest.NewRecorder()
+		httpjson.Error(w, tc.err)
+		if want := tc.err.Error() + tc.suffix + "\n"; w.Body.String() != want {
+			t.Errorf("body = %q, want %q", w.Body, want)
 		}
 	}
 }

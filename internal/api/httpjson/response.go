@@ -5,6 +5,7 @@
 package httpjson
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"math"
@@ -49,7 +50,13 @@ func Error(w http.ResponseWriter, err error, extra ...Mapping) {
 		}
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
 	}
-	Text(w, status, err.Error())
+	text := err.Error()
+	// In the first seconds of an outage, a request times out before the server knows the cause.
+	if status == http.StatusServiceUnavailable && errors.Is(err, context.DeadlineExceeded) &&
+		!errors.Is(err, tiers.ErrUnavailable) {
+		text += `: the cluster did not respond in time: run "strata status" to check its quorum`
+	}
+	Text(w, status, text)
 }
 
 // Text sends text and a newline as plain text.
