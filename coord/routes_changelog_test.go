@@ -2,9 +2,12 @@ package coord
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -59,6 +62,35 @@ func TestChangeLogRequiresFeatureLevel9(t *testing.T) {
 			if err := setChangeLog(t, n, invalid); !errors.Is(err, tiers.ErrBadArguments) {
 				t.Errorf("ChangeRoutes(%v) = %v, want ErrBadArguments", invalid, err)
 			}
+		}
+	})
+}
+
+func TestAutoNonVoterEnablesChangeLog(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
+		order := s.boot(4)
+		n, voter := s.node(order[3]), s.node(order[0])
+		route := Route{Prefix: "/sched", Tier: TierStrong, Changes: 1 << 20}
+
+		plan, err := n.ChangeRoutes(t.Context(), RouteChange{Set: []Route{route}, Dry: true})
+		if err != nil || !slices.Contains(plan.Routes, route) {
+			t.Errorf("routes of the dry run = %v, %v; want them to include %v", plan.Routes, err, route)
+		}
+		if slices.Contains(n.Settings().Routes, route) {
+			t.Errorf("routes after the dry run include %v", route)
+		}
+
+		failOnError(t, setChangeLog(t, n, route))
+		polltest.Until(t, "the change log at the voter", 10*time.Millisecond, time.Minute, func() bool {
+			return len(voter.Status().ChangeLogs) == 1
+		})
+
+		// The preliminary dry run must pass on the voter's own refusal.
+		route.Changes = 64
+		err = setChangeLog(t, n, route)
+		if !errors.Is(err, tiers.ErrBadArguments) || strings.Contains(err.Error(), "strata upgrade") {
+			t.Errorf("ChangeRoutes(%v) = %v, want a refusal of the size", route, err)
 		}
 	})
 }
