@@ -50,7 +50,7 @@ func TestErrorMapsToStatusAndRetryAfter(t *testing.T) {
 }
 
 func TestErrorExplainsTimeoutWithoutKnownCause(t *testing.T) {
-	const remedy = `: the cluster did not respond in time: run "strata status" to check its quorum`
+	const remedy = `: look for a lost quorum with "strata status", or for a rate limit with "strata limit list"`
 	for _, tc := range []struct {
 		err    error
 		suffix string

@@ -51,10 +51,10 @@ func Error(w http.ResponseWriter, err error, extra ...Mapping) {
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
 	}
 	text := err.Error()
-	// In the first seconds of an outage, a request times out before the server knows the cause.
+	// A request can time out before the server knows the cause, as in the first seconds of an outage.
 	if status == http.StatusServiceUnavailable && errors.Is(err, context.DeadlineExceeded) &&
 		!errors.Is(err, tiers.ErrUnavailable) {
-		text += `: the cluster did not respond in time: run "strata status" to check its quorum`
+		text += `: look for a lost quorum with "strata status", or for a rate limit with "strata limit list"`
 	}
 	Text(w, status, text)
 }

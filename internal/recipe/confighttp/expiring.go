@@ -34,7 +34,7 @@ func (h *Handler) putExpiring(
 	tree := apptier.View{Tree: creatorTier{tiers.As(h.cfg.Node.Tier(), caller...), revert.CreatorACL(caller)}}
 	stat, err := data.Stat(ctx, tree, path)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("%w: no quorum has responded, so nothing was written: repeat the request", err)
+		err = fmt.Errorf("%w, so nothing was written", err)
 	}
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Stat{}, err
