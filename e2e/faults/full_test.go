@@ -145,10 +145,11 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 			})
 		}
 	}
-	for _, m := range c.members {
-		if left > 0 || !minority {
-			until(t, m.Name+" serves reads", func() error { return withTimeout(t, m.checkReads) })
-		}
+	if left > 0 {
+		c.awaitReads(t, size)
+	} else if !minority {
+		// The disk that was filled first can lack space for the writes that the others still accepted.
+		c.awaitReads(t, size/2+1)
 	}
 	for _, w := range writers {
 		t.Logf("%s (full: %t): %d writes acknowledged, %d failed, %d of them with a connection loss; max latency %v; last error: %v",
@@ -192,6 +193,23 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 	if err := withTimeout(t, l.check); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// awaitReads waits until at least n members serve reads.
+func (c *cluster) awaitReads(t *testing.T, n int) {
+	t.Helper()
+	until(t, fmt.Sprintf("%d members serve reads", n), func() error {
+		var failures []error
+		for _, m := range c.members {
+			if err := withTimeout(t, m.checkReads); err != nil {
+				failures = append(failures, fmt.Errorf("%s: %w", m.Name, err))
+			}
+		}
+		if len(c.members)-len(failures) >= n {
+			return nil
+		}
+		return errors.Join(failures...)
+	})
 }
 
 // createWriterNodes creates the znodes that the writers use.
