@@ -73,12 +73,14 @@ func TestAutoNonVoterEnablesChangeLog(t *testing.T) {
 		n, voter := s.node(order[3]), s.node(order[0])
 		route := Route{Prefix: "/sched", Tier: TierStrong, Changes: 1 << 20}
 
+		revision := voter.Settings().Revision
 		plan, err := n.ChangeRoutes(t.Context(), RouteChange{Set: []Route{route}, Dry: true})
+		time.Sleep(time.Second) // lets the voter apply any change
 		if err != nil || !slices.Contains(plan.Routes, route) {
 			t.Errorf("routes of the dry run = %v, %v; want them to include %v", plan.Routes, err, route)
 		}
-		if slices.Contains(n.Settings().Routes, route) {
-			t.Errorf("routes after the dry run include %v", route)
+		if got := voter.Settings(); got.Revision != revision {
+			t.Errorf("settings after the dry run = %+v, want revision %d", got, revision)
 		}
 
 		failOnError(t, setChangeLog(t, n, route))
