@@ -201,8 +201,10 @@ func TestValuesOfNodeShareChecksAndSignalOutage(t *testing.T) {
 						checks[s.AsOf] = true
 					}
 				}
-				// Separate checks would fall on several instants in each second.
-				if limit := seconds * 3 / 2; len(checks) > limit {
+				// Separate checks would fall on several instants in each second. A cached value has the
+				// age of its cache instead, so TestPassKeepsIdleValuesAsleep covers that case.
+				cached := name == "agent/config"
+				if limit := seconds * 3 / 2; !cached && len(checks) > limit {
 					t.Errorf("the values were confirmed at %d instants, want at most %d", len(checks), limit)
 				}
 
