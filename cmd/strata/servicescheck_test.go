@@ -23,7 +23,7 @@ func TestUnusedCheckOptionFailsCheckButNotStart(t *testing.T) {
 	write(t, "strata.yaml", `services:
   - {name: web, address: "127.0.0.1:1", check-failures: 2}
   - {name: db, address: "127.0.0.1:1", check-tcp: true, check-ca: missing.pem}
-  - {name: valid, address: ":1"}
+  - {name: valid, address: "127.0.0.1:1"}
 `)
 	for _, command := range []string{"serve", "agent"} {
 		code, _, stderr := runStrata(command, "--config", "strata.yaml", "--check")
