@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // disk can stall, be slow, or fail its syncs.
@@ -139,8 +140,11 @@ func TestNewSessionAndDeleteWaitForDisk(t *testing.T) {
 		d.resume()
 		advance(time.Second)
 
-		const delay = 600 * time.Millisecond
+		delay := 600 * time.Millisecond
 		d.delay.Store(int64(delay))
+		if !(atomicfile.FS{}).SyncsDirs() {
+			delay = 0 // a DELETE waits only for the sync of the directory
+		}
 		wantWait(t, "a DELETE after the stall", delay, func() { f.wantResponse(204, "", "DELETE", api+"/a:1", "") })
 		d.delay.Store(0)
 	})
