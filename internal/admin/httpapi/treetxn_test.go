@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -56,6 +57,20 @@ func TestTxnBodyIsParsedStrictly(t *testing.T) {
 			t.Errorf("%s: error = %v, want status %d", name, err, c.status)
 		case err != nil && (httpjson.Status(err) != c.status || !strings.Contains(err.Error(), c.text)):
 			t.Errorf("%s: error = %d %v, want %d with %s", name, httpjson.Status(err), err, c.status, c.text)
+		}
+	}
+}
+
+func TestParsingCopiesValueOnce(t *testing.T) {
+	const size = 8 << 20
+	for _, unit := range []string{"xxxxxxxx", `xxxxxx\n`} {
+		text := []byte(`[{"op":"put","path":"/a","value":"` + strings.Repeat(unit, size/len(unit)) + `"}]`)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := parseOps(text)
+		runtime.ReadMemStats(&after)
+		if got := after.TotalAlloc - before.TotalAlloc; err != nil || got > size*3/2 {
+			t.Errorf("parsing %d bytes of %s allocated %d (error %v), want about as many", size, unit, got, err)
 		}
 	}
 }

@@ -97,65 +97,72 @@ func (op *txnOp) parse(d *jsontext.Decoder) error {
 			return op.validate(fields)
 		}
 		name := t.String()
-		if t, err = d.ReadToken(); err != nil {
+		v, err := d.ReadValue()
+		if err != nil {
 			return err
 		}
-		if err := op.set(name, t); err != nil {
+		if err := op.set(name, v); err != nil {
 			return fmt.Errorf("field %.64q: %w", name, err)
 		}
 		fields = append(fields, name)
 	}
 }
 
-// set stores the value t of the named field.
-func (op *txnOp) set(name string, t jsontext.Token) error {
+// set stores the value v of the named field.
+func (op *txnOp) set(name string, v jsontext.Value) error {
 	switch name {
 	case "op", "path", "value", "value_base64", "ttl":
-		if t.Kind() != '"' {
+		if v.Kind() != '"' {
 			return errors.New("want a string")
 		}
-		return op.setText(name, t.String())
+		return op.setText(name, v)
 	case "if_changed_zxid", "if_created_zxid":
-		if t.Kind() != '"' {
+		if v.Kind() != '"' {
 			return errors.New(`want a string like "0x1f", because a JSON number can lose digits`)
 		}
 		op.compares = true
-		return op.setText(name, t.String())
+		return op.setText(name, v)
 	case "if_version":
-		version, err := strconv.ParseUint(t.String(), 10, 31)
-		if err != nil || t.Kind() != '0' {
+		version, err := strconv.ParseUint(string(v), 10, 31)
+		if err != nil {
 			return errors.New("want an integer from 0 to 2147483647, or use if_changed_zxid")
 		}
 		op.compares = true
 		op.options = append(op.options, data.IfVersion(int32(version)))
 		return nil
 	case "if_missing":
-		op.ifMissing = t.Kind() == 't'
-		return op.setFlag(t, data.IfMissing())
+		op.ifMissing = v.Kind() == 't'
+		return op.setFlag(v, data.IfMissing())
 	case "missing_ok":
-		return op.setFlag(t, data.MissingOK())
+		return op.setFlag(v, data.MissingOK())
 	case "sequential":
-		return op.setFlag(t, data.Sequential())
+		return op.setFlag(v, data.Sequential())
 	}
 	return errors.New("unknown field: GET /v1/openapi.yaml lists the fields")
 }
 
-func (op *txnOp) setText(name, text string) (err error) {
+// setText stores the JSON string v. It copies a znode's value only once, because the budget for
+// uploads assumes that a body takes about twice its size.
+func (op *txnOp) setText(name string, v jsontext.Value) error {
+	text, err := jsontext.AppendUnquote(nil, v)
+	if err != nil {
+		return err
+	}
 	switch name {
 	case "op":
-		op.kind = text
+		op.kind = string(text)
 	case "path":
-		op.path = text
+		op.path = string(text)
 	case "value":
-		op.value = []byte(text)
+		op.value = text
 	case "value_base64":
-		op.value, err = base64.StdEncoding.DecodeString(text)
+		op.value, err = base64.StdEncoding.AppendDecode([]byte{}, text)
 	case "ttl":
-		ttl, err := confparse.ParseDuration(text)
+		ttl, err := confparse.ParseDuration(string(text))
 		op.options = append(op.options, data.TTL(ttl))
 		return err
 	default:
-		zxid, err := api.ParseZxid(text)
+		zxid, err := api.ParseZxid(string(text))
 		condition := data.IfMzxid
 		if name == "if_created_zxid" {
 			condition = data.IfCzxid
@@ -166,10 +173,10 @@ func (op *txnOp) setText(name, text string) (err error) {
 	return err
 }
 
-func (op *txnOp) setFlag(t jsontext.Token, option data.Option) error {
-	if t.Kind() == 't' {
+func (op *txnOp) setFlag(v jsontext.Value, option data.Option) error {
+	if v.Kind() == 't' {
 		op.options = append(op.options, option)
-	} else if t.Kind() != 'f' {
+	} else if v.Kind() != 'f' {
 		return errors.New("want true or false")
 	}
 	return nil
