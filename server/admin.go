@@ -153,6 +153,7 @@ func (s *Server) adminConfig() admin.Config {
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), UploadBytes: s.admin.waiting.uploadBytes,
+		MaxBody:   s.admin.waiting.maxBody,
 		TakePlace: s.admin.waiting.takePlace, ResponseBytes: s.admin.waiting.responseBytes,
 
 		Services: &api.services, Configuration: &api.configuration,

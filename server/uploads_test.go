@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -60,5 +61,27 @@ func TestUploadBudgetFollowsMemoryLimit(t *testing.T) {
 	w.fitMemory(512 << 20)
 	if got := w.uploadBytes(); got != 32<<20 {
 		t.Errorf("budget under a limit of 512 MiB = %d, want 32 MiB", got)
+	}
+}
+
+func TestLargestBodyFollowsMemoryLimit(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)),
+		Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
+	srv.admin.waiting.fitMemory(448 << 20)
+	if got := srv.admin.waiting.maxBody(); got != 64<<20 {
+		t.Errorf("largest body under a limit of 448 MiB = %d, want 64 MiB", got)
+	}
+
+	srv.admin.waiting.fitMemory(56 << 20)
+	for _, request := range []string{"PUT /v1/config/value?path=/config/a", "POST /v1/tree/txn"} {
+		client := newAdminClient(t, srv)
+		_, err := fmt.Fprintf(client,
+			"%s HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n",
+			request, 9<<20)
+		mustDo(t, "start an upload", err)
+		if text, _ := client.expect(413); !strings.Contains(text, "a body of only 8 MiB") {
+			t.Errorf("%s = %q, want the limit of 8 MiB", request, text)
+		}
 	}
 }

@@ -89,6 +89,15 @@ func (w *waiters) uploadBytes() int64 {
 	return min(w.maxBytes/2, maxUploadBytes)
 }
 
+// maxBody returns the limit for a single request body. Garbage can fill the heap up to the runtime's
+// memory limit before a body is allocated in one piece, so the body must fit between that limit and
+// the process's. "strata serve" leaves about a seventh of the runtime's limit there.
+func (w *waiters) maxBody() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.maxBytes * waiterMemoryShare / 7
+}
+
 // responseBytes returns the budget for large responses, which get the same share of the memory
 // limit as waiters.
 func (w *waiters) responseBytes() int64 {

@@ -35,9 +35,9 @@ var errUploadsFull = httpjson.Errorf(http.StatusServiceUnavailable,
 //
 // Memory is charged as a body arrives, so that a declared length reserves nothing, and is returned
 // when the handler ends. Partial bodies could fill the budget and wait for each other, so one
-// upload at a time is exempt from it. That also admits a value that is larger than the budget. The
-// others wait, and end any slow upload that holds memory. They never end one that makes progress,
-// because clients that retry would then keep ending each other.
+// upload at a time is exempt from it. That also admits a body that is larger than the budget, up to
+// maxBody. The others wait, and end any slow upload that holds memory. They never end one that
+// makes progress, because clients that retry would then keep ending each other.
 //
 // A body occupies its connection while the handler is blocked in Read. Beyond maxReading such
 // bodies, those that have been blocked longest are ended once they are slow, which spares a burst of
@@ -45,6 +45,7 @@ var errUploadsFull = httpjson.Errorf(http.StatusServiceUnavailable,
 // newcomer instead would let stalled clients lock out all others.
 type uploads struct {
 	maxBytes   func() int64
+	maxBody    func() int64
 	maxReading int
 
 	mu        sync.Mutex // guards the fields below
@@ -97,6 +98,9 @@ func (b *body) Read(p []byte) (n int, err error) {
 	u := b.uploads
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if err := b.checkSize(); err != nil {
+		return 0, err
+	}
 	if b.slowAt.IsZero() {
 		b.slowAt = time.Now().Add(slowUpload)
 	}
@@ -129,6 +133,18 @@ func (b *body) Read(p []byte) (n int, err error) {
 		b.setDeadline(time.Time{}) // the deadline applies only to the body
 	}
 	return n, err
+}
+
+// checkSize applies maxBody. It refuses a declared length before the first byte is read. The caller
+// must hold uploads.mu.
+func (b *body) checkSize() error {
+	size := max(b.request.ContentLength, b.size)
+	if b.spooled || size <= smallBody || size <= b.uploads.maxBody() {
+		return nil
+	}
+	return httpjson.Errorf(http.StatusRequestEntityTooLarge,
+		`this server has memory for a body of only %d MiB, so the request had no effect: raise its memory limit, send less at a time, or write a large value with "strata set"`,
+		b.uploads.maxBody()>>20)
 }
 
 // freeConnection applies maxReading before a body is added to u.reading. The caller must hold u.mu.

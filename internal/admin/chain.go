@@ -29,7 +29,9 @@ func (h *handler) route(rows []row) (http.Handler, error) {
 	// The limits on bodies and the writer enclose the mux, because they must also apply to its
 	// redirects. The writer is outermost, so that it discards an unread body after the request has
 	// returned its slot and its memory.
-	bodies := &uploads{maxBytes: h.cfg.UploadBytes, maxReading: h.cfg.Connections * 3 / 8}
+	bodies := &uploads{
+		maxBytes: h.cfg.UploadBytes, maxBody: h.cfg.MaxBody, maxReading: h.cfg.Connections * 3 / 8,
+	}
 	limited := bodies.limit(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		delivery.Serve(limited, w, r)

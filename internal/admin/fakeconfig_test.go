@@ -78,6 +78,7 @@ func withFakes(cfg Config) Config {
 		TakePlace:     func(http.ResponseWriter, *http.Request) (func(), error) { return func() {}, nil },
 		Connections:   1024,
 		UploadBytes:   func() int64 { return math.MaxInt64 },
+		MaxBody:       func() int64 { return math.MaxInt64 },
 		ResponseBytes: func() int64 { return math.MaxInt64 },
 		Access:        &Access{Strangers: Changes, Loopback: "all"},
 		Log:           new(Log),

@@ -40,6 +40,8 @@ type Config struct {
 	TakePlace func(w http.ResponseWriter, r *http.Request) (release func(), err error)
 	// UploadBytes returns the memory budget for request bodies; see uploads.
 	UploadBytes func() int64
+	// MaxBody returns the limit for a single request body, which may exceed UploadBytes.
+	MaxBody func() int64
 	// ResponseBytes returns the memory budget for large responses; see responseBudget.
 	ResponseBytes func() int64
 	// Traffic returns the counters of the ZooKeeper listener.

@@ -23,6 +23,7 @@ import (
 const (
 	testBudget  = 4 << 20
 	testUpload  = 1 << 20
+	testMaxBody = 4 * testBudget
 	testReading = 32
 )
 
@@ -48,7 +49,10 @@ func (pipeListener) Close() error   { return nil }
 func (pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
 
 func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
-	u := &uploads{maxBytes: func() int64 { return testBudget }, maxReading: testReading}
+	u := &uploads{
+		maxBytes: func() int64 { return testBudget }, maxBody: func() int64 { return testMaxBody },
+		maxReading: testReading,
+	}
 	s := &uploadServer{t: t, uploads: u, conns: make(chan net.Conn)}
 	limited := u.limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/refused" {
@@ -87,8 +91,8 @@ func newUploadServer(t *testing.T, writeTime time.Duration) *uploadServer {
 	return s
 }
 
-// upload sends a request whose body has the given length, and returns a function that checks its
-// response, and the time until that arrived.
+// upload sends a request whose body has the given length, or is chunked if that is -1. It returns a
+// function that checks the response, and the time until that arrived.
 func (s *uploadServer) upload(
 	path string, length int, body io.Reader,
 ) (expect func(status int, within time.Duration)) {
@@ -99,6 +103,10 @@ func (s *uploadServer) upload(
 	var err error
 	var took time.Duration
 	s.clients.Go(func() {
+		if length == -1 {
+			httptest.NewRequest(http.MethodPut, path, io.MultiReader(body)).Write(ours)
+			return
+		}
 		fmt.Fprintf(ours, "PUT %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", path, length)
 		io.Copy(ours, body)
 	})
@@ -161,6 +169,18 @@ func TestFullUploadBudgetRefusesOnlyLargeBodies(t *testing.T) {
 		backup(http.StatusOK, writeTime)
 		oversized(http.StatusOK, writeTime)
 		filler(http.StatusOK, writeTime)
+	})
+}
+
+func TestBodyThatMemoryCannotHoldIsRefused(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const tooLarge = http.StatusRequestEntityTooLarge
+		s := newUploadServer(t, 0)
+		s.upload("/", testMaxBody, zeros(testMaxBody))(http.StatusOK, 0)
+		s.upload("/", testMaxBody+1, zeros(1))(tooLarge, delivery.MaxDiscard)
+		s.upload("/", -1, zeros(testMaxBody))(http.StatusOK, 0)
+		s.upload("/", -1, zeros(2*testMaxBody))(tooLarge, delivery.MaxDiscard)
+		s.upload("/v1/restore", 2*testMaxBody, zeros(2*testMaxBody))(http.StatusOK, 0)
 	})
 }
 
