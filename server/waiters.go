@@ -89,9 +89,10 @@ func (w *waiters) uploadBytes() int64 {
 	return min(w.maxBytes/2, maxUploadBytes)
 }
 
-// maxBody returns the limit for a single request body. Garbage can fill the heap up to the runtime's
-// memory limit before a body is allocated in one piece, so the body must fit between that limit and
-// the process's. "strata serve" leaves about a seventh of the runtime's limit there.
+// maxBody returns the limit for a single request body, which is a seventh of the lowest memory
+// limit. Garbage can fill the heap up to the runtime's limit before a body is allocated in one
+// piece. The body must therefore fit in the margin that "strata serve" leaves above that limit,
+// which is 34 MiB in a container of 256 MiB.
 func (w *waiters) maxBody() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

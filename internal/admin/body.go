@@ -143,7 +143,7 @@ func (b *body) checkSize() error {
 		return nil
 	}
 	return httpjson.Errorf(http.StatusRequestEntityTooLarge,
-		`this server has memory for a body of only %d MiB, so the request had no effect: raise its memory limit, send less at a time, or write a large value with "strata set"`,
+		"this server has memory for a body of only %d MiB, so the request had no effect: send a smaller body, use a server with more memory, or raise this one's limit (the lowest of --memory-limit, GOMEMLIMIT and the cgroup's)",
 		b.uploads.maxBody()>>20)
 }
 

@@ -141,8 +141,8 @@ func (op *txnOp) set(name string, v jsontext.Value) error {
 	return errors.New("unknown field: GET /v1/openapi.yaml lists the fields")
 }
 
-// setText stores the JSON string v. It copies a znode's value only once, because the budget for
-// uploads assumes that a body takes about twice its size.
+// setText stores the JSON string v. It unquotes v into bytes, because a string would be a further
+// copy of a znode's value, which can be as large as the body.
 func (op *txnOp) setText(name string, v jsontext.Value) error {
 	text, err := jsontext.AppendUnquote(nil, v)
 	if err != nil {

@@ -514,7 +514,7 @@ paths:
         - {$ref: "#/components/parameters/ifMatch"}
         - {$ref: "#/components/parameters/ifNoneMatch"}
       requestBody:
-        description: The raw value, up to 64 MiB.
+        description: The raw value, up to 64 MiB and about an eighth of the server's memory limit.
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
         "200":
