@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
-	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -178,7 +177,7 @@ func TestEventualDeleteClosesConnectionAfterItsReadHasFailed(t *testing.T) {
 		c.expectReply(first, jute.CodeOK)
 		c.expectReply(first+1, jute.CodeOK)
 		c.expectReply(first+2, jute.CodeConnectionLoss)
-		if h, _, err := zkclient.ReadMessage(c.nc); err == nil {
+		if h, _, err := c.tryReadMessage(); err == nil {
 			t.Errorf("next message = xid %d, code %d; want a closed connection", h.Xid, h.Code)
 		}
 		connect().do(remove("/lost"), jute.CodeOK)

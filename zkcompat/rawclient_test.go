@@ -26,8 +26,8 @@ type rawClient struct {
 	jute.ConnectResponse
 
 	pinged atomic.Bool // whether the test has sent a ping
-	// replyTimeout, if set, is the deadline that each reply renews. A test of many requests then
-	// fails only if the server stalls, and not if the machine is slow.
+	// replyTimeout, if set, limits each read and write separately. A test of many requests or
+	// clients then fails only if the server stalls, and not if the machine is slow.
 	replyTimeout time.Duration
 }
 
@@ -50,8 +50,15 @@ func (c *rawClient) openSession() *rawClient {
 	return c
 }
 
+func (c *rawClient) renewDeadline() {
+	if c.replyTimeout > 0 {
+		_ = c.nc.SetDeadline(time.Now().Add(c.replyTimeout)) // the next call reports a failure
+	}
+}
+
 func (c *rawClient) write(b []byte) {
 	c.t.Helper()
+	c.renewDeadline()
 	if _, err := c.nc.Write(b); err != nil {
 		c.t.Fatal(err)
 	}
@@ -94,7 +101,15 @@ func (c *rawClient) readFrame() []byte {
 	return b
 }
 
-func (c *rawClient) tryReadFrame() ([]byte, error) { return zkclient.ReadFrame(c.nc) }
+func (c *rawClient) tryReadFrame() ([]byte, error) {
+	c.renewDeadline()
+	return zkclient.ReadFrame(c.nc)
+}
+
+func (c *rawClient) tryReadMessage() (jute.ReplyHeader, []byte, error) {
+	c.renewDeadline()
+	return zkclient.ReadMessage(c.nc)
+}
 
 // reply is a reply or a watch event. Its Decoder is positioned after the header.
 type reply struct {
@@ -104,12 +119,9 @@ type reply struct {
 
 func (c *rawClient) recv() reply {
 	c.t.Helper()
-	h, record, err := zkclient.ReadMessage(c.nc)
+	h, record, err := c.tryReadMessage()
 	if err != nil {
 		c.t.Fatalf("reading a reply: %v", err)
-	}
-	if c.replyTimeout > 0 {
-		_ = c.nc.SetDeadline(time.Now().Add(c.replyTimeout)) // the next call reports a failure
 	}
 	r := reply{h, jute.NewDecoder(record)}
 	if r.Code != jute.CodeOK && r.Decoder.Len() != 0 {
